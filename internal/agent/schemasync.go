@@ -162,17 +162,25 @@ func (d *schemaSync) learn(ctx context.Context, w planner.World) bool {
 		news = news || was.state != state || !slices.Equal(was.Marks, r.Marks) || age >= agreed.RenewBookmark
 		read[n.Name], now[n.Name] = checked{r, state, w.Now}, r
 	}
-	news = news || len(read) != len(d.read)
+	news = news || len(read) != len(d.read) || d.onlyAuthor() != d.question.Primary
 	if d.read = read; news {
 		d.agreed.Learn(now)
 		if err := d.agreed.Save(d.file); err != nil {
 			d.log.Warn("cannot save the agreed schema", "error", err)
 		}
-		d.question = agreed.Question{Now: now, Sound: sound}
+		d.question = agreed.Question{Now: now, Sound: sound, Primary: d.onlyAuthor()}
 		d.decision, d.filtered = d.agreed.Decide(d.question), nil
 		d.schemaCurrent.Store(new(nodesWithCurrentSchema(d.question, d.decision)))
 	}
 	return true
+}
+
+// onlyAuthor returns agreed.Question.Primary.
+func (d *schemaSync) onlyAuthor() string {
+	if !d.onlyPrimaryWrites() || !d.cfg.Schema.Triggers {
+		return ""
+	}
+	return d.runEnv.Primary()
 }
 
 // plans turns a decision into plans and registers them for the status. Unless schema.heal is auto, the only work planned is to

@@ -64,6 +64,8 @@ type Question struct {
 	// Confirmed is set if an operator has asked for the changes. It allows drops that look like a mistake or a restore, and a
 	// table swap that leaves the table empty for a while.
 	Confirmed bool
+	// Primary is the only node whose schema clients change, if there is one and its changes are recorded.
+	Primary string
 	// Behind has the pairs in which Node may still receive journal records that Peer already has. Until then, none of Peer's
 	// changes are applied to Node from the catalogs.
 	Behind map[Pair]bool
@@ -108,8 +110,8 @@ func (m *Memory) workOf(origin string, q Question) (w Work, left []Left) {
 		l := TargetWork{
 			Node: node, withheld: withheld, shapeOnly: !slices.Contains(q.Sound, node),
 			Replaces: slices.DeleteFunc(slices.Clone(q.Stuck[node]), func(id string) bool { return q.Irreplaceable[id] }),
-			Origin:   ddl.Side{Was: m.bases[Pair{origin, node}].schema, Now: w.Schema},
-			Target:   ddl.Side{Was: m.bases[Pair{node, origin}].schema, Now: q.Now[node].Schema},
+			Origin:   ddl.Side{Was: m.bases[Pair{origin, node}].schema, Now: w.Schema, Leads: origin == q.Primary},
+			Target:   ddl.Side{Was: m.bases[Pair{node, origin}].schema, Now: q.Now[node].Schema, Leads: node == q.Primary},
 		}
 		if l.Origin.Was == nil || l.Origin.Was.Sign == w.Schema.Sign || !q.mayFollow(node, origin) {
 			continue

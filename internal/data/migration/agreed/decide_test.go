@@ -212,3 +212,41 @@ func summary(d agreed.Decision) string {
 	}
 	return strings.Join(slices.Compact(out), ", ")
 }
+
+// The table b was replicated, and REASSIGN OWNED has given it to another role before any agent looked.
+func TestPrimaryIsRightAboutANewObject(t *testing.T) {
+	t.Parallel()
+	for primary, want := range map[string]string{"": "", "n1": "n1>n2 alter b", "n2": "n2>n1 alter b"} {
+		m := agreed.New()
+		m.Learn(question("a:1 | a:1 | -").Now)
+		q := question("a:1 b:2 | a:1 b:2 | -")
+		q.Primary = primary
+		for node, r := range q.Now {
+			at := slices.IndexFunc(r.Schema.Objects, func(o *catalog.Object) bool { return o.Name == "b" })
+			r.Schema.Objects[at].Settings = map[catalog.Setting]string{catalog.Owner: "owner on " + node}
+		}
+		m.Learn(q.Now)
+		if got := summary(m.Decide(q)); got != want {
+			t.Errorf("with the primary %q: %s, want %s", primary, got, want)
+		}
+	}
+}
+
+// The table b was dropped and made again on both nodes, and only then got an index that no trigger has recorded.
+func TestChangeOfAMispairedTable(t *testing.T) {
+	t.Parallel()
+	m := agreed.New()
+	m.Learn(question("a:1 | a:1 | -").Now)
+	m.Learn(question("a:1 b:3 c:4 | a:1 b:2 | -").Now)
+	q := question("a:1 b:3 c:4 | a:1 b:3 c:4 | -")
+	r := q.Now["n1"]
+	r.Schema = r.Schema.With(append(slices.Clone(r.Schema.Objects),
+		&catalog.Object{ID: catalog.ID{Class: 1259, OID: 9}, Kind: catalog.Index, Parent: catalog.ID{Class: 1259, OID: 3}, Name: "i", Definition: "CREATE INDEX i ON public.b USING btree (c)"}))
+	r.Schema.Sign = "with the index"
+	q.Now["n1"] = r
+	m.Learn(q.Now)
+	d := m.Decide(q)
+	if summary(d) != "" || len(d.Works) != 1 || d.Works[0].Targets[0].Changes[0].Object().Name != "i" {
+		t.Errorf("%+v, want only the index", d)
+	}
+}

@@ -93,8 +93,8 @@ func (b base) followed(origin base, now *catalog.Snapshot) bool {
 func (m *Memory) advance(a, b string, nowA, nowB *catalog.Snapshot) {
 	ofA, ofB := m.bases[Pair{a, b}], m.bases[Pair{b, a}]
 	wasA, wasB := ddl.NewBases(ddl.Side{Was: cmp.Or(ofA.schema, nowA), Now: nowA}, ddl.Side{Was: cmp.Or(ofB.schema, nowB), Now: nowB})
-	if ofA.changedSinceAgreement(nowA) && ofB.changedSinceAgreement(nowB) && mispaired(ddl.Side{Was: wasA, Now: nowA}, ddl.Side{Was: wasB, Now: nowB}) {
-		wasA, wasB = nowA, nowB
+	if ofA.changedSinceAgreement(nowA) && ofB.changedSinceAgreement(nowB) {
+		wasA, wasB = paired(ddl.Side{Was: wasA, Now: nowA}, ddl.Side{Was: wasB, Now: nowB})
 	}
 	turn := ofA.turn
 	if wasA == nowA && wasB == nowB {
@@ -110,13 +110,35 @@ func (b base) changedSinceAgreement(now *catalog.Snapshot) bool {
 	return b.whole != "" && b.whole != now.Sign
 }
 
-// mispaired reports whether two nodes have equal schemas although, according to their bases, one has dropped a table that the
-// other has. That happens if they were read at different points of the same migrations, so that a table was mistaken for the one
-// that later replaced it.
-func mispaired(a, b ddl.Side) bool {
-	loses := func(c ddl.Change) bool { return c.Conflict || c.Destructive && c.Object().Kind == catalog.Table }
-	return a.Was != a.Now && slices.ContainsFunc(append(ddl.Plan(a, b), ddl.Plan(b, a)...), loses) &&
-		len(ddl.Differences(map[string]*catalog.Snapshot{"a": a.Now, "b": b.Now})) == 0
+// paired corrects the bases of two nodes that have equal tables although, according to these, one has dropped a table that the other
+// has. That happens if they were read at different points of the same migrations, so that a table was mistaken for the one that
+// later replaced it. If other objects differ, such a table counts as new on both.
+func paired(a, b ddl.Side) (wasA, wasB *catalog.Snapshot) {
+	if a.Was == a.Now {
+		return a.Was, b.Was
+	}
+	conflict, doubted := false, map[string]bool{}
+	for _, c := range append(ddl.Plan(a, b), ddl.Plan(b, a)...) {
+		conflict = conflict || c.Conflict
+		if c.Object().Kind == catalog.Table && (c.Conflict || c.Destructive) {
+			doubted[subject(c)] = true
+		}
+	}
+	if !conflict && len(doubted) == 0 {
+		return a.Was, b.Was
+	}
+	differences := ddl.Differences(map[string]*catalog.Snapshot{"a": a.Now, "b": b.Now})
+	switch {
+	case len(differences) == 0:
+		return a.Now, b.Now
+	case len(doubted) == 0, slices.ContainsFunc(differences, func(d ddl.Difference) bool { return d.Object.Kind == catalog.Table || d.Object.Kind == catalog.Column }):
+		return a.Was, b.Was
+	}
+	for _, o := range slices.Concat(a.Was.Objects, b.Was.Objects) {
+		doubted[o.Key()] = doubted[cmp.Or(o.Within(catalog.Table), o).Key()]
+	}
+	leave := func(key string) bool { return doubted[key] }
+	return without(a.Was, leave), without(b.Was, leave)
 }
 
 // checkContinuity makes sure that the node's bases are earlier states of its current database, and resets them if they are not.

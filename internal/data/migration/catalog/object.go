@@ -105,6 +105,8 @@ const (
 	DomainDefault    Setting = "default"
 	// Firing says when a trigger or rule fires, if that is not the default: DISABLE, ENABLE REPLICA or ENABLE ALWAYS.
 	Firing Setting = "firing"
+	// Clustered marks the index, or its constraint, by which CLUSTER orders the table. That command fires no event trigger.
+	Clustered Setting = "clustered"
 	// NotValid marks a constraint that is not validated, or an index whose build has not finished.
 	NotValid    Setting = "not valid"
 	Unpopulated Setting = "unpopulated"

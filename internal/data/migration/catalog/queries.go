@@ -57,6 +57,11 @@ func flag(condition, name string) string {
 	return ", CASE WHEN " + condition + ` THEN 'yes' END AS "` + name + `"`
 }
 
+// lasting is the condition that none of these types is temporary. An object that uses one is dropped with that session.
+func lasting(types string) string {
+	return "NOT EXISTS (SELECT FROM pg_type y WHERE y.oid = ANY (" + types + ") AND pg_is_other_temp_schema(y.typnamespace) OFFSET 0)"
+}
+
 func collate(collation, usual string) string {
 	return "CASE WHEN " + collation + " <> " + usual + " THEN ' COLLATE ' || " + collation + "::regcollation::text ELSE '' END"
 }
@@ -92,7 +97,7 @@ FROM pg_extension e WHERE e.extname NOT IN ('plpgsql', 'pglogical', 'spock') ORD
 		"SELECT " + ident("pg_enum", "e.oid") + ident("pg_type", "e.enumtypid") + "'enum value', e.enumlabel, '', '' FROM pg_enum e ORDER BY e.enumsortorder",
 		"SELECT " + types + "'domain', t.typname, format_type(t.typbasetype, t.typtypmod) || " +
 			collate("t.typcollation", "(SELECT typcollation FROM pg_type WHERE oid = t.typbasetype)") + `, t.oid, pg_get_expr(t.typdefaultbin, 0) AS "default"` +
-			flag("t.typnotnull", "not null") + ofType + " AND t.typtype = 'd' ORDER BY t.typname",
+			flag("t.typnotnull", "not null") + ofType + " AND t.typtype = 'd' AND " + lasting("ARRAY[t.typbasetype]") + " ORDER BY t.typname",
 		"SELECT " + types + `'type', t.typname, a.list, a.shape` + strings.Replace(ofType, " FROM pg_type t ", ` FROM pg_type t, LATERAL (
 	SELECT string_agg(format('%I %s', a.attname, format_type(a.atttypid, a.atttypmod)) || `+collate("a.attcollation", "y.typcollation")+`, ', ' ORDER BY a.attnum) AS list,
 		sum(`+shape("a.attname, a.attnum, a.atttypid, a.atttypmod, a.attcollation")+`) AS shape
@@ -101,7 +106,8 @@ FROM pg_extension e WHERE e.extname NOT IN ('plpgsql', 'pglogical', 'spock') ORD
 			shape("to_jsonb(p) - '{proname,pronamespace,proowner,proacl}'::text[]") + `, oidvectortypes(p.proargtypes) AS args, p.prokind AS "+variety",
 	concat(pg_get_function_identity_arguments(p.oid), ' ', p.pronargdefaults, ' ', p.prokind, ' ', pg_get_function_result(p.oid)) AS "+signature"` +
 			owner("p.proowner") + grants("coalesce(p.proacl, acldefault('f', p.proowner))", "p.proowner") +
-			" FROM pg_proc p WHERE p.oid >= " + firstUserOID + " AND p.prokind <> 'a' AND " + isUserObject("pg_proc", "p.oid", "p.pronamespace") + " ORDER BY p.proname, p.oid",
+			" FROM pg_proc p WHERE p.oid >= " + firstUserOID + " AND p.prokind <> 'a' AND " + lasting("p.proargtypes::oid[] || p.prorettype") + " AND " +
+			isUserObject("pg_proc", "p.oid", "p.pronamespace") + " ORDER BY p.proname, p.oid",
 		otherQuery(),
 	}
 }
@@ -183,7 +189,7 @@ func partQueries(stale selection) []string {
 	of := func(class, oid string) string { return ident(class, oid) + ident("pg_class", "c.oid") }
 	visible := " c.relnamespace IN " + userSchemas + " AND" + stale("c.oid")
 	indexShape := "i.indkey, i.indclass, i.indcollation, i.indoption, i.indexprs, i.indpred, i.indisunique, i.indnullsnotdistinct, i.indnkeyatts, x.reloptions"
-	identity := `, CASE WHEN i.indisreplident THEN 'USING INDEX' END AS "replica identity"`
+	identity := `, CASE WHEN i.indisreplident THEN 'USING INDEX' END AS "replica identity"` + flag("i.indisclustered", "clustered")
 	constraintOf := func(index string) string {
 		return "(SELECT oid FROM pg_constraint WHERE conrelid = (SELECT indrelid FROM pg_index WHERE indexrelid = " + index + ") AND conindid = " + index + " AND contype IN ('p', 'u', 'x'))"
 	}

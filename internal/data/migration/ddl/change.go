@@ -12,6 +12,9 @@ import (
 type Side struct {
 	Was *catalog.Snapshot `json:"was"`
 	Now *catalog.Snapshot `json:"now"`
+	// Leads is set if this is the only node that clients change. If both nodes have a new object, and it differs, the other node has
+	// got it by replication, and has missed a later change.
+	Leads bool `json:"-"`
 }
 
 // Stage says when a change is made, and in which transaction.

@@ -37,9 +37,16 @@ func (m *match) clash(how string) {
 	m.conflict = true
 }
 
+// newOnBoth reports whether both nodes have made the object since they last agreed. A column is left out: nothing shows how its values
+// were converted.
+func (m *match) newOnBoth() bool {
+	return m.was == nil && m.had == nil && m.want != nil && m.have != nil && (!m.is(catalog.Column) || m.want.Definition == m.have.Definition)
+}
+
 // decide finds what the origin has changed in an object and the target still lacks. Parents are decided before their children.
 func (p *planner) decide(m *match) {
 	switch {
+	case m.newOnBoth() && p.targetLeads:
 	case m.want != nil && m.have != nil:
 		p.decideDefinition(m)
 		p.decideName(m)
@@ -155,8 +162,8 @@ func (p *planner) decideDefinition(m *match) {
 	if m.was != nil && !p.redefined(m) || !p.differs(m.have, m.want, p.ofHave, p.ofWant) {
 		return
 	}
-	if m.was == nil || m.had == nil ||
-		(p.target.byName || m.had.Shape != m.have.Shape) && p.differs(m.had, m.have, p.ofHad, p.ofHave) {
+	onBoth := m.was == nil || m.had == nil || (p.target.byName || m.had.Shape != m.have.Shape) && p.differs(m.had, m.have, p.ofHad, p.ofHave)
+	if onBoth && !(m.newOnBoth() && p.originLeads) {
 		m.clash("the two nodes have defined it differently")
 		return
 	}
@@ -201,6 +208,8 @@ func (p *planner) decideSettings(m *match) {
 		case m.was != nil && sameSetting(s, m.was.Settings[s], want):
 		case remade && unfinished(s, want, have) && (m.had == nil || m.had.ID != m.have.ID):
 			// It is the origin that has not finished building the object.
+		case m.newOnBoth() && p.originLeads && s != catalog.NotValid:
+			m.settings = append(m.settings, s)
 		case m.was == nil || m.had == nil || !sameSetting(s, m.had.Settings[s], have) && !sameSetting(s, m.was.Settings[s], have):
 			m.clash("the two nodes have set its " + string(s) + " differently")
 			return
@@ -217,7 +226,7 @@ func unfinished(s catalog.Setting, have, want string) bool {
 	switch s {
 	case catalog.NotValid, catalog.Unpopulated:
 		return want == ""
-	case catalog.NotNull, catalog.Identity, catalog.ReplicaIdentity:
+	case catalog.NotNull, catalog.Identity, catalog.ReplicaIdentity, catalog.Clustered:
 		return have == ""
 	}
 	return false
@@ -227,7 +236,7 @@ func unfinished(s catalog.Setting, have, want string) bool {
 func settingsOf(a, b *catalog.Object) []catalog.Setting {
 	return slices.DeleteFunc([]catalog.Setting{
 		catalog.Owner, catalog.Unlogged, catalog.Options, catalog.NotValid, catalog.DomainDefault, catalog.NotNull, catalog.Identity,
-		catalog.ReplicaIdentity, catalog.RowSecurity, catalog.ForceRowSecurity, catalog.StatisticsTarget, catalog.Storage,
+		catalog.ReplicaIdentity, catalog.Clustered, catalog.RowSecurity, catalog.ForceRowSecurity, catalog.StatisticsTarget, catalog.Storage,
 		catalog.Compression, catalog.Firing, catalog.Unpopulated, catalog.Grants, catalog.Comment,
 	}, func(s catalog.Setting) bool { return a.Settings[s] == "" && b.Settings[s] == "" })
 }

@@ -83,12 +83,15 @@ func matters(a, b *catalog.Object) bool {
 }
 
 func isMinorKind(o *catalog.Object) bool {
+	if o != nil && o.Facts[catalog.Variety] == "f" && o.Has(catalog.Inherited) { // it follows from its parent's, and pg_dump keeps no name of it
+		return true
+	}
 	return o != nil && slices.Contains([]catalog.Kind{catalog.Schema, catalog.Extension, catalog.Statistics, catalog.Other}, o.Kind)
 }
 
 func isMajor(aspect catalog.Setting) bool {
 	return !slices.Contains([]catalog.Setting{
-		catalog.Owner, catalog.Grants, catalog.Comment, catalog.Options, catalog.StatisticsTarget, catalog.Storage, catalog.Compression,
+		catalog.Owner, catalog.Grants, catalog.Comment, catalog.Options, catalog.StatisticsTarget, catalog.Storage, catalog.Compression, catalog.Clustered,
 	}, aspect)
 }
 

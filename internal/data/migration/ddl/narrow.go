@@ -81,7 +81,7 @@ func narrow(a, b Side) (narrowA, narrowB Side, restA, restB []*catalog.Object) {
 		}
 		schemas[i] = &catalog.Snapshot{Database: s.Database, Major: s.Major, DefaultGrantees: s.DefaultGrantees, Objects: kept[i]}
 	}
-	return Side{schemas[0], schemas[1]}, Side{schemas[2], schemas[3]}, rest[1], rest[3]
+	return Side{schemas[0], schemas[1], a.Leads}, Side{schemas[2], schemas[3], b.Leads}, rest[1], rest[3]
 }
 
 // span is a unit's part of one snapshot.

@@ -26,16 +26,18 @@ func Plan(origin, target Side) []Change {
 
 // Compare returns the changes that make have equal to want. It matches objects by name, so it does not detect renames.
 func Compare(have, want *catalog.Snapshot) []Change {
-	return newPlanner(Side{have, want}, Side{have, have}, true).changes()
+	return newPlanner(Side{Was: have, Now: want}, Side{Was: have, Now: have}, true).changes()
 }
 
 // Changed reports whether the schema of a node has changed.
-func Changed(s Side) bool { return len(Plan(s, Side{s.Was, s.Was})) > 0 }
+func Changed(s Side) bool { return len(Plan(s, Side{Was: s.Was, Now: s.Was})) > 0 }
 
 type planner struct {
 	*matching
 	// targetSchema is the target's current schema.
 	targetSchema *catalog.Snapshot
+	// originLeads and targetLeads are Side.Leads.
+	originLeads, targetLeads bool
 	// invalid has the target's indexes whose build has not finished.
 	invalid []*catalog.Object
 	// below has each object's children on either node. dependents has the objects that depend on it on the target.
@@ -60,7 +62,7 @@ func newPlanner(origin, target Side, byName bool) *planner {
 // decided returns a planner that has chosen an action for each object, but has not yet resolved the consequences.
 func decided(origin, target Side, byName bool) *planner {
 	p := &planner{
-		matching: matchAll(origin, target, byName), targetSchema: target.Now,
+		matching: matchAll(origin, target, byName), targetSchema: target.Now, originLeads: origin.Leads, targetLeads: target.Leads,
 		below: map[*match][]*match{}, dependents: map[*match][]*match{}, partitions: map[*match][]*match{},
 		early: map[*match]bool{}, displaced: map[*match]bool{}, ready: map[*match]bool{}, types: map[nameSlot]bool{},
 	}

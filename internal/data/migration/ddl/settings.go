@@ -73,6 +73,8 @@ func (p *planner) setting(m *match, s catalog.Setting, is *catalog.Object) []str
 		sql = "ALTER " + m.sqlName() + either("", " NO") + " FORCE ROW LEVEL SECURITY"
 	case catalog.ReplicaIdentity:
 		sql = replicaIdentity(m)
+	case catalog.Clustered:
+		sql = p.clustering(m)
 	case catalog.Firing:
 		sql = "ALTER TABLE " + m.up.ref() + " " + cmp.Or(want, "ENABLE") + " " + strings.ToUpper(string(m.want.Kind)) + " " + m.ref()
 	case catalog.NotValid:
@@ -115,6 +117,18 @@ func replicaIdentity(m *match) string {
 		return "ALTER " + m.up.sqlName() + " REPLICA IDENTITY USING INDEX " + schema.QuoteIdent(m.name)
 	}
 	return ""
+}
+
+// clustering returns the statement that marks an index for CLUSTER, or none of its table. Marking one unmarks the others.
+func (p *planner) clustering(m *match) string {
+	marked := func(index *match) bool { return index.want != nil && index.want.Settings[catalog.Clustered] != "" }
+	switch {
+	case marked(m):
+		return "ALTER " + m.up.sqlName() + " CLUSTER ON " + schema.QuoteIdent(m.name)
+	case slices.ContainsFunc(p.below[m.up], marked):
+		return ""
+	}
+	return "ALTER " + m.up.sqlName() + " SET WITHOUT CLUSTER"
 }
 
 // decode parses a setting that the server generated as JSON. An empty setting yields the zero value.

@@ -40,6 +40,11 @@ func TestTriggersDoNoHarm(t *testing.T) {
 		const bounds = "SELECT string_agg(concat(pg_get_expr(relpartbound, oid), reloptions), '' ORDER BY relname) FROM pg_class WHERE relname IN ('sooner', 'later')"
 		l.expect("n2", bounds, l.Text("n1", bounds))
 	})
+	t.Run("drops that reach beyond their objects", func(t *testing.T) {
+		l := mesh.with(t)
+		l.migrate("CREATE TABLE part (); CREATE TABLE whole (p part); GRANT SELECT ON first TO reader", "DROP TABLE part, whole", "DROP OWNED BY reader")
+		l.expect("n2", "SELECT to_regclass('whole') IS NULL AND NOT has_table_privilege('reader', 'first', 'SELECT')", "true")
+	})
 	t.Run("another publication is not the mesh's", func(t *testing.T) {
 		l := mesh.with(t)
 		l.Everywhere("CREATE PUBLICATION capture FOR ALL TABLES WITH (publish_via_partition_root = true)")

@@ -248,10 +248,9 @@ BEGIN
 END $$;
 
 -- Whether it would hold up clients if the apply workers built the index that was just built concurrently: it would block the writers of
--- a large table on their nodes, or the commits that wait for their confirmation.
+-- a large table on their nodes.
 CREATE OR REPLACE FUNCTION healer_ddl.holds_up_clients(index oid) RETURNS boolean LANGUAGE sql AS $$
-	SELECT pg_relation_size(indrelid) > 16 * 1024 * 1024 AND (healer_ddl.all_write()
-		OR current_setting('synchronous_standby_names') <> '' AND clock_timestamp() - statement_timestamp() > interval '5 s') FROM pg_index WHERE indexrelid = index
+	SELECT pg_relation_size(indrelid) > 16 * 1024 * 1024 AND healer_ddl.all_write() FROM pg_index WHERE indexrelid = index
 $$;
 
 -- Records any other command. made has the tables that it has made, and rel is the first of its objects if that is a relation.
@@ -346,6 +345,8 @@ BEGIN
 		shown := healer_ddl.hide_commands();
 		PERFORM healer_ddl.record_end(s, TG_TAG);
 		PERFORM healer_ddl.show_commands(shown), healer_ddl.descend(-1);
+	ELSIF TG_TAG = 'DROP OWNED' AND healer_ddl.recorded(s, TG_TAG) THEN -- at_drop() has not fired if it only revokes, and it may run twice
+		PERFORM healer_ddl.record_statement(s.sql);
 	END IF;
 END $$;
 
