@@ -103,6 +103,13 @@ func (e *Engine) neededBy(ctx context.Context, node string, own bool) (w neededT
 	return w, complete, nil
 }
 
+// publishesAll reports whether one of a node's publications is known to be FOR ALL TABLES. A needless publication of Healer's would stay
+// for good, and make each CREATE TABLE wait for its lock.
+func (e *Engine) publishesAll(ctx context.Context, node string, publications []string) (all bool) {
+	err := e.servers[node].JSON(ctx, &all, "SELECT to_jsonb(EXISTS (SELECT FROM pg_publication WHERE pubname = ANY ($1) AND puballtables))", publications)
+	return err == nil && all
+}
+
 // addNeeded adds to w the tables of the node that peer receives from another provider, author.
 func (e *Engine) addNeeded(ctx context.Context, w *neededTables, node, peer, author string) error {
 	p, from, err := e.subscriptionTo(ctx, peer, author)
@@ -155,6 +162,9 @@ func (e *Engine) addNeeded(ctx context.Context, w *neededTables, node, peer, aut
 		}
 		w.tables[t] = shape
 		here, ok := ours[t].union()
+		if !ok && w.served && d.Decodable() && e.publishesAll(ctx, node, via.Publications) {
+			continue // a migration has dropped or renamed it here first
+		}
 		if !ok || !d.Decodable() || !whole(here) || !whole(shape) || here.Truncate != shape.Truncate {
 			w.served = false
 		}
