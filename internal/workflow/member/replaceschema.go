@@ -48,6 +48,14 @@ BEGIN
 	END LOOP;
 	-- A dump grants on top of what a new object gets, and sets the default privileges last.
 	FOR sql IN
+		SELECT format('REVOKE %%s ON SCHEMA %%I FROM %%s CASCADE', privilege_type, nspname, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
+		FROM pg_namespace n, aclexplode(nspacl) WHERE nspname !~ '^(pg_|information_schema$|` + schema.JournalSchema + `$)' AND pg_has_role(nspowner, 'USAGE') AND grantee <> nspowner
+			AND NOT EXISTS (SELECT FROM pg_init_privs WHERE (classoid, objoid) = (n.tableoid, n.oid) AND (grantee, privilege_type) IN (SELECT i.grantee, i.privilege_type FROM aclexplode(initprivs) i))
+			AND (nspname, grantee, privilege_type) <> ('public', 0, 'USAGE')
+	LOOP
+		EXECUTE sql;
+	END LOOP;
+	FOR sql IN
 		SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %%s %%s %%s ALL ON %%s %%s', defaclrole::regrole, 'IN SCHEMA ' || nullif(defaclnamespace, 0)::regnamespace, verb,
 			'{"r": "TABLES", "S": "SEQUENCES", "f": "FUNCTIONS", "T": "TYPES", "n": "SCHEMAS", "L": "LARGE OBJECTS"}'::jsonb ->> defaclobjtype::text,
 			preposition || coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
@@ -93,7 +101,7 @@ func (r *replacing) replacement(ctx context.Context, d dump) ([]part, error) {
 	parts := r.schemaParts(d.beforeRows)
 	for i, p := range parts {
 		if slices.Contains(kept, p.object) { // settings for the next object follow the statements of this one
-			parts[i].sql = strings.Join(regexp.MustCompile(`(?m)^SET default_.*;\n`).FindAllString(p.sql, -1), "")
+			parts[i].sql = strings.Join(regexp.MustCompile(`(?m)^(SET default_|ALTER SCHEMA .* OWNER TO ).*;\n`).FindAllString(p.sql, -1), "")
 		}
 	}
 	drop := part{sql: fmt.Sprintf(dropAllSQL, db.QuoteLiteral(string(db.TextArray(schemas)))), fault: func(err error) error {
