@@ -39,7 +39,10 @@ type backlogPass struct {
 // Replay. Rows that may differ afterwards are recorded in the backlog's Settlement.
 func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Backlog, gap Gap, open func(context.Context, topology.LSN) (*wal.Stream, error)) (apply.Report, error) {
 	report, clashes := apply.Report{From: s.Progress()}, apply.NewClashes()
-	gap.Source, clashes.Referee = gap.Origin, backlog
+	gap.Source = gap.Origin
+	if backlog.Settlement != nil {
+		clashes.Referee = backlog
+	}
 	var emptyEnd topology.LSN
 	var dropped droppedObjects
 	invalid := invalidRows{}
@@ -62,6 +65,15 @@ func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Bac
 	return report, err
 }
 
+// Stored is ReplayBacklog for the transactions of a lost node that was the only one written to, read from the given LSN on. They
+// cannot meet a duplicate, so it remembers no row.
+func Stored(ctx context.Context, s *apply.Session, gap Gap, from topology.LSN, open func(context.Context, topology.LSN) (*wal.Stream, error)) (apply.Report, error) {
+	return ReplayBacklog(ctx, s, &duplicate.Backlog{Read: from}, gap, open)
+}
+
+// settles reports whether duplicates are resolved, and rows noted for a comparison.
+func (l *backlogPass) settles() bool { return l.backlog.Settlement != nil }
+
 func (l *backlogPass) pass(ctx context.Context, stream *wal.Stream, gap Gap, report *apply.Report, clashes *apply.Clashes) (err error) {
 	if err := l.session.Forget(ctx); err != nil {
 		return err
@@ -83,7 +95,7 @@ func (l *backlogPass) pass(ctx context.Context, stream *wal.Stream, gap Gap, rep
 		return errAgain
 	}
 	c, clashed := errors.AsType[*apply.Clash](err)
-	if clashed && c.Duplicate() && !clashes.Tables[c.Op.Table.Tab.Name] {
+	if clashed && l.settles() && c.Duplicate() && !clashes.Tables[c.Op.Table.Tab.Name] {
 		clashes.Tables[c.Op.Table.Tab.Name] = true
 		return errAgain
 	}
@@ -147,7 +159,10 @@ func (l *backlogPass) own(ctx context.Context, m *wal.Change) error {
 	if err != nil {
 		return err
 	}
-	if l.backlog.Own(c, l.stamp(), !l.tx.apply); !l.tx.apply {
+	if l.settles() {
+		l.backlog.Own(c, l.stamp(), !l.tx.apply)
+	}
+	if !l.tx.apply {
 		return nil
 	}
 	return l.calls.Change(ctx, c)
@@ -234,7 +249,7 @@ func (l *backlogPass) truncateOwn(ctx context.Context, m *wal.Change) error {
 		if err := l.learn(ctx, f.named.Table); err != nil {
 			return err
 		}
-		if l.tables[f.named.Table] {
+		if l.tables[f.named.Table] && l.settles() {
 			l.backlog.ContestTable(f.named.Table)
 		}
 	}

@@ -142,13 +142,7 @@ func (r *receiver) fetch(ctx context.Context, until topology.LSN) error {
 	opts := r.from.opts
 	// A replication connection accepts only simple queries, whose results are text. Binary COPY avoids
 	// hex-encoding the messages.
-	_, err := r.from.conn.CopyTo(ctx, &copyWriter{take: func(message []byte) error {
-		r.out.data = append(r.out.data, message...)
-		if r.out.ends = append(r.out.ends, len(r.out.data)); r.out.full() {
-			return r.deliver(ctx)
-		}
-		return nil
-	}}, fmt.Sprintf(`COPY (SELECT data FROM pg_catalog.pg_logical_slot_get_binary_changes(%s, '%s', NULL,
+	_, err := r.from.conn.CopyTo(ctx, &copyWriter{take: func(message []byte) error { return r.queue(ctx, message) }}, fmt.Sprintf(`COPY (SELECT data FROM pg_catalog.pg_logical_slot_get_binary_changes(%s, '%s', NULL,
 	'proto_version', '1', 'publication_names', %s)) TO STDOUT (FORMAT binary)`, db.QuoteLiteral(opts.Slot), until, db.QuoteLiteral(quoteIdents(opts.Publications))))
 	if err != nil {
 		return fmt.Errorf("stream of %s: %w", opts.Node, err)
@@ -182,6 +176,16 @@ func (c *copyWriter) Write(row []byte) (int, error) {
 		return 0, fmt.Errorf("COPY: %w", w.err)
 	}
 	return len(row), c.take(value)
+}
+
+// queue is like add, with deliver.
+func (r *receiver) queue(ctx context.Context, message []byte) error {
+	r.out.data = append(r.out.data, message...)
+	r.out.ends = append(r.out.ends, len(r.out.data))
+	if r.out.full() {
+		return r.deliver(ctx)
+	}
+	return nil
 }
 
 // deliver is like handOver, but sends no status updates: the server is not streaming and expects none.

@@ -109,23 +109,27 @@ func (r *receiver) run(ctx context.Context) error {
 	}
 }
 
-// beforeRead is called when the read buffer is empty, and passes the collected messages to the consumer. The server writes one
-// message at a time, and a system call for each would dominate the cost, so after a small read it pauses until more has
-// arrived. Pausing does not help with TLS, where a read returns one record, and so one message, however many have arrived.
+// awaitMore pauses after a small read, until more has arrived. The server writes one message at a time, and a system call for each
+// would dominate the cost. Pausing does not help with TLS, where a read returns one record, and so one message, however many have
+// arrived.
+func awaitMore(ctx context.Context, conn *pgconn.PgConn, taken int) {
+	if _, secured := conn.Conn().(*tls.Conn); secured || taken == 0 || taken >= minRead {
+		return
+	}
+	select {
+	case <-time.After(readPause):
+	case <-ctx.Done():
+	}
+}
+
+// beforeRead is called when the read buffer is empty, and passes the collected messages to the consumer.
 func (r *receiver) beforeRead(ctx context.Context) error {
 	if len(r.out.ends) > 0 && len(r.from.chunks) == 0 {
 		if err := r.handOver(ctx); err != nil {
 			return err
 		}
 	}
-	if _, secured := r.from.conn.Conn().(*tls.Conn); !secured && r.taken < minRead && r.taken > 0 {
-		pause := time.NewTimer(readPause)
-		defer pause.Stop()
-		select {
-		case <-pause.C:
-		case <-ctx.Done():
-		}
-	}
+	awaitMore(ctx, r.from.conn, r.taken)
 	r.taken = 0
 	r.noteMessage()
 	r.extendDeadline()
@@ -292,13 +296,21 @@ func (r *receiver) newChunk() {
 // candidate for synchronous_standby_names = '*' (SyncRepGetCandidateStandbys in syncrep.c), and Healer would then confirm
 // commits that no other server has, or delay them. As a result, a stream never advances its slot. A server that shuts down
 // waits for the write position instead (WalSndDone in walsender.c).
-//
-// The message is built here because pglogrepl replaces a flush position of 0 with the write position.
 func (r *receiver) status(replyRequested bool) error {
+	r.lastStatus = time.Now()
+	if err := sendStatus(r.from.conn, r.received, 0, replyRequested); err != nil {
+		return fmt.Errorf("stream of %s: %w", r.from.opts.Node, err)
+	}
+	return nil
+}
+
+// sendStatus builds the message itself, because pglogrepl replaces a position of 0 with the write position. Another goroutine may be
+// reading from the connection.
+func sendStatus(conn *pgconn.PgConn, written, flushed topology.LSN, replyRequested bool) error {
 	buf := make([]byte, 0, 34)
 	buf = append(buf, pglogrepl.StandbyStatusUpdateByteID)
-	buf = binary.BigEndian.AppendUint64(buf, uint64(r.received))                // written
-	buf = binary.BigEndian.AppendUint64(buf, 0)                                 // flushed
+	buf = binary.BigEndian.AppendUint64(buf, uint64(written))
+	buf = binary.BigEndian.AppendUint64(buf, uint64(flushed))
 	buf = binary.BigEndian.AppendUint64(buf, 0)                                 // applied
 	buf = binary.BigEndian.AppendUint64(buf, uint64(keyset.Micros(time.Now()))) //nolint:gosec // it is past 2000
 	if replyRequested {
@@ -306,11 +318,9 @@ func (r *receiver) status(replyRequested bool) error {
 	} else {
 		buf = append(buf, 0)
 	}
-	r.lastStatus = time.Now()
-	front := r.from.conn.Frontend()
-	front.Send(&pgproto3.CopyData{Data: buf})
-	if err := front.Flush(); err != nil {
-		return fmt.Errorf("stream of %s: %w", r.from.opts.Node, err)
+	message, err := (&pgproto3.CopyData{Data: buf}).Encode(nil)
+	if err == nil {
+		_, err = conn.Conn().Write(message)
 	}
-	return nil
+	return err
 }

@@ -47,7 +47,9 @@ type StreamOptions struct {
 	Format Format
 	// from is where the stream begins; 0 means the slot's confirmed_flush_lsn.
 	from topology.LSN
-	// silence replaces silenceTimeout, in tests.
+	// confirms is set by Confirm.
+	confirms bool
+	// silence replaces silenceTimeout.
 	silence time.Duration
 	// gathering is the state that the successive connections of a stream opened by Gather share; nil for any other stream.
 	gathering *gathering
@@ -163,7 +165,7 @@ func startReplication(ctx context.Context, conn *pgconn.PgConn, opts StreamOptio
 	return w, nil
 }
 
-// stream is the only place where Healer starts streaming, just as receiver.status is the only place where it reports an LSN.
+// stream is the only place where Healer starts to stream a slot.
 // Starting from 0/0 means starting at the slot's confirmed_flush_lsn.
 func (w *walsender) stream(ctx context.Context, from topology.LSN) error {
 	err := pglogrepl.StartReplication(ctx, w.conn, schema.QuoteIdent(w.opts.Slot), pglogrepl.LSN(from),
@@ -177,7 +179,11 @@ func (w *walsender) stream(ctx context.Context, from topology.LSN) error {
 // prepare configures the session and reads the slot's state, in one round trip.
 func (w *walsender) prepare(ctx context.Context) error {
 	// The output functions run in the walsender, with its settings.
-	settings := append(db.TextSettings(), db.Set("logical_decoding_work_mem", "256MB"))
+	memory := "256MB"
+	if w.opts.confirms {
+		memory = streamFrom
+	}
+	settings := append(db.TextSettings(), db.Set("logical_decoding_work_mem", memory))
 	got, err := w.conn.Exec(ctx, db.Configuring(w.conn, settings).SQL+"; "+fmt.Sprintf(senderTimeoutSQL, w.opts.silence.Milliseconds())+
 		`; SELECT catalog_xmin, coalesce(restart_lsn, '0/0'), coalesce(confirmed_flush_lsn, '0/0')
 FROM pg_catalog.pg_replication_slots WHERE slot_name = `+db.QuoteLiteral(w.opts.Slot)).ReadAll()
@@ -200,6 +206,9 @@ func (o StreamOptions) args(major int) []string {
 		"proto_version '1'",
 		// Not db.QuoteLiteral: the replication command grammar has no E'' strings.
 		"publication_names '" + strings.ReplaceAll(quoteIdents(o.Publications), "'", "''") + "'",
+	}
+	if o.confirms {
+		return append(args[1:], "proto_version '2'", "streaming 'on'", "origin 'none'")
 	}
 	if major >= 16 { // earlier versions have no such option and always send all origins
 		args = append(args, "origin 'any'")
@@ -224,6 +233,9 @@ func (s *Stream) Slot() string { return s.opts.Slot }
 func (s *Stream) Close(ctx context.Context) error {
 	s.cancel()
 	<-s.done
+	if s.conn == nil {
+		return nil
+	}
 	if err := s.conn.Close(ctx); err != nil {
 		return fmt.Errorf("close the stream of %s: %w", s.opts.Node, err)
 	}

@@ -1,0 +1,205 @@
+package wal
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"healer/internal/data/server/db"
+	"healer/topology"
+)
+
+const (
+	// confirmSilence is how long the server waits for a receiver that has stopped answering.
+	confirmSilence = 10 * time.Second
+	// streamFrom is the size from which the server sends a transaction while it runs, so that little is left for its commit.
+	streamFrom = "2MB"
+	// unstoredBytes is how far reading may get ahead of the Sink.
+	unstoredBytes = 4 * chunkBytes
+)
+
+// These messages of protocol 2 surround the changes of a transaction that is still running, and end it.
+const msgStreamStart, msgStreamStop, msgStreamCommit MsgKind = 'S', 'E', 'c'
+
+// Sink stores messages of pgoutput's protocol 2.
+type Sink interface {
+	Append(message []byte) error
+	// Flush returns once every commit that was appended is durable.
+	Flush() error
+}
+
+// Confirm streams the source's own transactions from a slot into the sink, and reports them as flushed when they are. Unlike a
+// Stream, it is a synchronous standby if the server lists the connection's application_name. It returns an error when ctx or the
+// connection ends, and confirms nothing after that. Of the options it uses Node, Slot and Publications.
+func Confirm(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions, sink Sink) error {
+	opts.silence, opts.confirms = confirmSilence, true
+	w := &walsender{opts: opts, conn: conn}
+	if err := w.prepare(ctx); err != nil {
+		return fmt.Errorf("prepare the stream of slot %s of %s: %w", opts.Slot, opts.Node, err)
+	}
+	if err := w.stream(ctx, 0); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	context.AfterFunc(ctx, func() { _ = conn.Conn().SetDeadline(time.Now()) })
+	c := &confirmer{conn: conn, due: make(chan struct{}, 1), taken: make(chan struct{}, 1)}
+	var reading sync.WaitGroup
+	reading.Go(func() { cancel(c.read(ctx)) })
+	cancel(c.store(ctx, sink))
+	reading.Wait()
+	return fmt.Errorf("stream of %s: %w", opts.Node, context.Cause(ctx))
+}
+
+// Vouch reports a server's WAL as flushed up to an LSN, without storing any of it, until ctx ends. The caller must know that no
+// commit which needs a copy is waiting before that LSN. The connection is as for OpenStream, but may be to any database.
+func Vouch(ctx context.Context, conn *pgconn.PgConn, standby string, lsn topology.LSN) error {
+	if err := conn.Exec(ctx, "SET application_name = "+db.QuoteLiteral(standby)).Close(); err != nil {
+		return err
+	}
+	conn.Frontend().SendQuery(&pgproto3.Query{String: "START_REPLICATION PHYSICAL " + lsn.String()}) // pglogrepl would name a slot
+	err := conn.Frontend().Flush()
+	// A status counts only once the walsender has caught up. Each asks for a keepalive, which brings the next one.
+	for err == nil {
+		var msg pgproto3.BackendMessage
+		msg, err = conn.ReceiveMessage(ctx)
+		switch msg := msg.(type) {
+		case *pgproto3.ErrorResponse:
+			return pgconn.ErrorResponseToPgError(msg)
+		case *pgproto3.CopyBothResponse, *pgproto3.CopyData:
+			awaitMore(ctx, conn, 1)
+			err = sendStatus(conn, lsn, lsn, true)
+		}
+	}
+	return err
+}
+
+// confirmer reads in one goroutine and stores in another, so all commits that arrive during a flush share the next one.
+type confirmer struct {
+	conn *pgconn.PgConn
+	// A signal on due asks for the waiting messages to be stored, and one on taken says that this has begun.
+	due, taken chan struct{}
+
+	mu      sync.Mutex
+	waiting chunk
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+func (c *confirmer) read(ctx context.Context) error {
+	inBlock, sincePause := false, 0
+	for ctx.Err() == nil {
+		message, passed, err := c.receive()
+		if err != nil {
+			return err
+		}
+		if len(message) > 0 {
+			inBlock = MsgKind(message[0]) == msgStreamStart || inBlock && MsgKind(message[0]) != msgStreamStop
+		}
+		c.collect(ctx, message, passed)
+		sincePause += len(message)
+		if c.conn.Frontend().ReadBufferLen() == 0 {
+			if inBlock { // no commit comes before its end
+				awaitMore(ctx, c.conn, sincePause)
+			}
+			sincePause = 0
+		}
+	}
+	return ctx.Err()
+}
+
+// receive returns the next message, if it is pgoutput's, and an LSN if all commits before that have now been sent.
+func (c *confirmer) receive() (message []byte, passed topology.LSN, _ error) {
+	msg, err := c.conn.ReceiveMessage(context.Background()) // see receiver.run
+	switch msg := msg.(type) {
+	case *pgproto3.ErrorResponse:
+		return nil, 0, pgconn.ErrorResponseToPgError(msg)
+	case *pgproto3.CopyDone, *pgproto3.CommandComplete:
+		return nil, 0, io.ErrUnexpectedEOF
+	case *pgproto3.CopyData:
+		return parseCopyData(msg.Data)
+	}
+	return nil, 0, err
+}
+
+func parseCopyData(b []byte) (message []byte, passed topology.LSN, _ error) {
+	if len(b) == 0 {
+		return nil, 0, nil
+	}
+	if b[0] == pglogrepl.PrimaryKeepaliveMessageByteID {
+		k, err := pglogrepl.ParsePrimaryKeepaliveMessage(b[1:])
+		return nil, topology.LSN(k.ServerWALEnd), err
+	}
+	x, err := pglogrepl.ParseXLogData(b[1:])
+	if len(x.WALData) > 0 && (MsgKind(x.WALData[0]) == MsgCommit || MsgKind(x.WALData[0]) == msgStreamCommit) {
+		passed = topology.LSN(x.WALStart) // the end of the commit record (commit_cb_wrapper in logical.c)
+	}
+	return x.WALData, passed, err
+}
+
+func (c *confirmer) collect(ctx context.Context, message []byte, passed topology.LSN) {
+	c.mu.Lock()
+	if len(message) > 0 {
+		c.waiting.data = append(c.waiting.data, message...)
+		c.waiting.ends = append(c.waiting.ends, len(c.waiting.data))
+	}
+	news, size := passed > c.waiting.passed, len(c.waiting.data)
+	c.waiting.passed = max(c.waiting.passed, passed)
+	c.mu.Unlock()
+	if news || size >= chunkBytes {
+		signal(c.due)
+	}
+	if size >= unstoredBytes {
+		select {
+		case <-c.taken:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// take returns the waiting messages, and reuses the memory of those that were taken before.
+func (c *confirmer) take(before chunk) (now chunk) {
+	if cap(before.data) > 2*unstoredBytes {
+		before = chunk{}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now, c.waiting = c.waiting, chunk{data: before.data[:0], ends: before.ends[:0], passed: c.waiting.passed}
+	signal(c.taken)
+	return now
+}
+
+// store also answers when nothing arrives, which keeps the connection alive and shows if it has broken.
+func (c *confirmer) store(ctx context.Context, sink Sink) error {
+	tick := time.NewTicker(keepaliveAfter)
+	defer tick.Stop()
+	for batch := (chunk{}); ; {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-c.due:
+		case <-tick.C:
+		}
+		for batch = c.take(batch); batch.next < len(batch.ends); batch.next++ {
+			if err := sink.Append(batch.message()); err != nil {
+				return err
+			}
+		}
+		if err := sink.Flush(); err != nil {
+			return err
+		}
+		if err := sendStatus(c.conn, batch.passed, batch.passed, false); err != nil {
+			return err
+		}
+	}
+}
