@@ -33,6 +33,7 @@ func gauges() []struct {
 		{"observed_timestamp_seconds", "When the mesh was last observed, in Unix time; 0 for never.", nil},
 		{"paused", "1 while healing is paused by an operator.", nil},
 		{"primary", "1 for the node that is the primary, 0 for the others.", []string{"node"}},
+		{"primary_takeover_seconds", "About how long the other nodes would need to apply the commits that they have confirmed, if the primary were lost.", nil},
 		{"primary_term", "The term of the latest primary: it grows whenever the role moves.", nil},
 		{"writable", "1 while the agent answers /writable with 200.", []string{"node"}},
 		{"node_life", "1 for the life the node is judged to have, 0 for the others.", []string{"node", "life"}},

@@ -37,6 +37,9 @@ type Primary struct {
 	Remedy string `json:"remedy,omitempty"`
 	// Vacant is for how long clients that follow the role have had no primary; 0 if there is one, or nobody follows it.
 	Vacant Duration `json:"vacant,omitempty"`
+	// Takeover estimates how long the other nodes would need to apply the commits that they have confirmed, if the primary were lost
+	// now; 0 if they are less than five seconds behind.
+	Takeover Duration `json:"takeover,omitempty"`
 	// Candidates are the nodes that could have the role now, the preferred ones first.
 	Candidates []string `json:"candidates,omitempty"`
 	// NotWritable is why this agent answers /writable with 503; empty if it answers 200.
@@ -137,9 +140,15 @@ func sendsElsewhere(state string) bool {
 // vacantLong is longer than any election takes.
 const vacantLong = 5 * time.Second
 
+// takeoverLong is the longest takeover with which a cluster is healthy.
+const takeoverLong = time.Minute
+
 // assessPrimary: where clients follow the role, they cannot write without it.
 func assessPrimary(s Status) []Reason {
 	p := s.Primary
+	if p != nil && time.Duration(p.Takeover) >= takeoverLong {
+		return []Reason{degraded("takeover_slow", "if %s were lost, clients would wait about %s while the other nodes apply its commits (takeover_slow)", p.Node, time.Duration(p.Takeover))}
+	}
 	if p == nil || p.Vacant == 0 {
 		return nil
 	}
@@ -165,6 +174,7 @@ func collectPrimary(s Status, set func(string, float64, ...string)) {
 		return
 	}
 	set("primary_term", float64(p.Term))
+	set("primary_takeover_seconds", time.Duration(p.Takeover).Seconds())
 	for _, n := range s.Nodes {
 		set("primary", one(n.Name == p.Node), n.Name)
 		if n.Name == s.Agent {

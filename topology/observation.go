@@ -39,6 +39,8 @@ type NodeState struct {
 	// commits promptly without flushing each.
 	StandbyNames string `json:"-"`
 	FlushesOften bool   `json:"-"`
+	// Receivers has the process id of each walsender through which an agent confirms the node's commits, by its application_name.
+	Receivers map[string]uint32 `json:"-"`
 
 	Subscriptions []Subscription `json:"subscriptions"`
 	Slots         []Slot         `json:"slots"`

@@ -11,7 +11,7 @@ import (
 )
 
 // trap makes apply workers fail at the row 1, and Healer's sessions too at negative rows.
-const trap = `CREATE TABLE items (id int PRIMARY KEY); CREATE SCHEMA more; CREATE TYPE more.pair AS (a int, b int); CREATE VIEW more.v AS TABLE items;
+const trap = `CREATE TABLE items (id int PRIMARY KEY); CREATE SCHEMA more; GRANT USAGE ON SCHEMA more TO PUBLIC; CREATE TYPE more.pair AS (a int, b int); CREATE VIEW more.v AS TABLE items;
 CREATE TABLE bare (); CREATE TABLE derived (n int GENERATED ALWAYS AS (1) STORED);
 CREATE FUNCTION trap() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
 	IF pg_replication_origin_session_is_setup() AND (NEW.id < 0 OR NEW.id = 1 AND pg_backend_pid() IN (SELECT pid FROM pg_stat_subscription)) THEN
@@ -41,11 +41,10 @@ func TestNodesThatCannotFollow(t *testing.T) {
 	c.selects(rows, "1")
 	c.selects("TABLE ledger", "1")
 
-	// A node that could not take the primary's schema keeps what it has.
+	// A node that could not take the primary's schema keeps what it has, and its agent goes on confirming.
 	c.Must(<-c.commit("n1", "CREATE ROLE auditor"))
-	if <-c.commit("n1", "INSERT INTO items VALUES (-1); ALTER TABLE ledger RENAME TO versions; UPDATE versions SET version = 2; GRANT SELECT ON items TO auditor") == nil {
-		t.Error("a commit was acknowledged that no other node has")
-	}
+	c.Must(<-c.commit("n1", "INSERT INTO items VALUES (-1); ALTER TABLE ledger RENAME TO versions; UPDATE versions SET version = 2; GRANT SELECT ON items TO auditor; "+
+		"REVOKE USAGE ON SCHEMA more FROM PUBLIC; ALTER SCHEMA more OWNER TO auditor"))
 	c.statusHas("trapped", "public.items", `agents cannot rebuild n2: role "auditor" does not exist`)
 	c.selects(rows, "1", "n2", "n3")
 
@@ -57,6 +56,7 @@ func TestNodesThatCannotFollow(t *testing.T) {
 	c.Must(<-c.commit("n1", "ALTER TABLE items ADD note text; INSERT INTO items VALUES (2, 'afterwards')"))
 	c.selects(rows, "-1 1 2")
 	c.selects("TABLE versions", "2")
+	c.selects("SELECT concat(nspowner::regrole, ' ', has_schema_privilege('public', oid, 'USAGE')) FROM pg_namespace WHERE nspname = 'more'", "auditor f")
 	c.selects("SELECT count(*) FROM bare, derived", "100")
 	c.selects("SELECT count(*) FROM pg_subscription_rel WHERE srrelid = 'versions'::regclass", "2")
 	if journaltest.Schema(c.Lab, "n1") != journaltest.Schema(c.Lab, "n2") {

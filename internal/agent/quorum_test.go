@@ -49,7 +49,8 @@ func (c *cluster) commit(node, sql string) <-chan error {
 
 const (
 	waitingCommits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
-	confirmers     = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'"
+	confirmers     = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum' AND application_name !~ '^healer_receiver_'"
+	receivers      = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum' AND application_name ~ '^healer_receiver_'"
 	standbyNames   = "current_setting('synchronous_standby_names')"
 )
 
@@ -65,6 +66,9 @@ func TestQuorumCommit(t *testing.T) {
 	c.answersWith("n1", "/primary", http.StatusOK, "")
 	follow := func(on bool) {
 		c.Must(c.Mesh.Follow(t.Context(), "n2", "n1", on), c.Mesh.Follow(t.Context(), "n3", "n1", on))
+		if !on {
+			c.selects("SELECT count(*) FROM pg_stat_replication WHERE application_name ~ '^healer_receiver_'", "0", "n1")
+		}
 	}
 
 	// Without a quorum a commit waits, and everything says so. A migration is confirmed like any other.
@@ -74,9 +78,7 @@ func TestQuorumCommit(t *testing.T) {
 	c.statusHas("n1: its commits wait for 1 of n2, n3", "(no_quorum)")
 	c.answersWith("n1", "/primary", http.StatusServiceUnavailable, "the subscription of n2 is disabled")
 	c.Must(c.Mesh.Follow(t.Context(), "n3", "n1", true), <-done)
-	if got := c.Text("n3", "SELECT count(*)::text FROM paid"); got != "1" {
-		t.Errorf("n3 has confirmed the commit, and has %s rows", got)
-	}
+	c.selects("SELECT count(*) FROM paid", "1", "n3")
 
 	// An operator lets commits go on. The client that waits is not told "committed", and the order can be taken back.
 	follow(false)

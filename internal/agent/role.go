@@ -11,7 +11,9 @@ import (
 
 	"healer/config"
 	"healer/detector/gossip"
+	"healer/internal/agent/disk"
 	"healer/internal/agent/schedule"
+	"healer/internal/data/carry/receiver"
 	"healer/internal/data/sequences"
 	"healer/internal/data/server/access"
 	"healer/internal/primary"
@@ -35,6 +37,7 @@ type roleDriver struct {
 	sequences    *sequences.Follower
 	switches     map[string]*access.Switch
 	caughtUpFile string
+	stores       *receiver.Stores
 
 	// machine, running and failing are used only by run. failing has the actions whose last attempt has failed.
 	machine *role.Role
@@ -106,7 +109,8 @@ func (a *Agent) openRole(context.Context, Options) error {
 		env: a.env, reporter: a.reporter, passes: a.passes, caughtUpFile: a.dir.file("caught-up.json"),
 		sequences: sequences.NewFollower(a.node, a.servers, a.onlyPrimaryWrites()).WithHistory(a.engine),
 		switches:  map[string]*access.Switch{}, running: map[uint64]runningAction{}, failing: map[string]bool{},
-		inbox: inbox{due: make(chan struct{}, 1), replies: map[uint64]chan role.Reply{}},
+		stores: &receiver.Stores{Dir: a.dir.file("stores"), Free: disk.Free, Node: a.node, Servers: a.servers, Engine: a.engine},
+		inbox:  inbox{due: make(chan struct{}, 1), replies: map[uint64]chan role.Reply{}},
 	}
 	for _, node := range a.cfg.Names() {
 		r.switches[node] = a.server(node).Switch()
@@ -193,7 +197,7 @@ func (r *roleDriver) input() role.Input {
 	})
 	s := o.sight()
 	in.Probes = role.Probes{Server: s.Server(), Unwell: s.Unwell(), Absent: s.Absent(), Unanswered: s.Unanswered()}
-	in.Policy = r.policy(o.cfg)
+	in.Policy, in.Busy = r.policy(o.cfg), r.stores.Busy()
 	in.View, in.VoteUnsaved = r.member.View(), r.member.Unsaved() != nil
 	in.Now = time.Now()
 	b := &r.balancers
@@ -205,6 +209,7 @@ func (r *roleDriver) input() role.Input {
 func (r *roleDriver) policy(current *config.Config) role.Policy {
 	return role.Policy{
 		OneWriter: r.onlyPrimaryWrites(), Quorum: current.Commit == config.CommitQuorum,
+		Receivers:    r.onlyPrimaryWrites() && current.Schema.Triggers && current.Schema.Heal == config.HealSchema && current.Mode == config.ModeAuto,
 		EndsSessions: r.onlyPrimaryWrites() || current.Profile == config.HandsOff && current.Mode == config.ModeAuto,
 		Witness:      r.witness, Preferred: slices.Contains(r.cfg.Primary.Prefer, r.node),
 		Members: len(r.cfg.Members()), Lease: r.lease(), Drain: r.cfg.Primary.Drain,

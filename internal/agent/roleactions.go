@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -91,7 +90,7 @@ func (r *roleDriver) perform(ctx context.Context, a role.Action) role.Result {
 	return res
 }
 
-// onServer runs an action that concerns the settings or the sessions of one server.
+// onServer runs an action that concerns the settings or the sessions of one server, and passes any other on to onStores.
 func (r *roleDriver) onServer(ctx context.Context, a role.Action, res *role.Result) (err error) {
 	own, settings := r.server(r.node), r.switches[r.node]
 	switch a.Kind {
@@ -122,13 +121,19 @@ func (r *roleDriver) onServer(ctx context.Context, a role.Action, res *role.Resu
 		err = r.setStandbyNames(ctx, a.Text, a.Nodes)
 	case role.ResetStandbyNames:
 		err = access.ResetStandbyNames(ctx, own.Server, settings.Reload)
-	case role.ConfirmAtOnce:
-		err = parallel.Each(a.Links, func(_ int, l primary.Link) error { return access.ConfirmAtOnce(ctx, own.Server, l.Subscription.Name) })
+	case role.FreeSenders:
+		err = own.FreeSenders(ctx, func(ended []int) {
+			r.log.Warn("a commit was waiting for confirmation with a lock that replication needs, and waits no longer", "ended_sessions", ended)
+		})
+	case role.SetFlushing:
+		err = parallel.Each(a.Links, func(_ int, l primary.Link) error {
+			return access.SetFlushing(ctx, r.servers[l.Node], l.Subscription.Name, l.Subscription.SynchronousCommit)
+		})
 		r.passes.soon()
 	case role.SaveCaughtUp:
 		err = writeJSON(r.caughtUpFile, a.Server)
 	default:
-		err = fmt.Errorf("the agent has no action to %s", a.Kind)
+		err = r.onStores(ctx, a)
 	}
 	return err
 }

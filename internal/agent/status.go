@@ -64,6 +64,7 @@ func (src *statusSource) Status(ctx context.Context) api.Status {
 		s.Advice = adviceOnlyText
 	}
 	s.Primary = src.role.status()
+	s.Primary.Takeover = takeoverTime(s.Primary.Node, obs, src.observer.lags)
 	src.addOwn(&s)
 	s.State, s.Reasons = api.Assess(s)
 	return s

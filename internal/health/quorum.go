@@ -139,7 +139,7 @@ func quorumSlowed(f Facts, n topology.NodeState) []Finding {
 	var names, sql []string
 	for _, sub := range n.Subscriptions {
 		provider, _ := f.Observation.Node(sub.Provider)
-		if sub.SynchronousCommit == "off" && !n.FlushesOften && quorum.Counts(provider, n.Name, f.Observation) {
+		if sub.SynchronousCommit == "off" && !n.FlushesOften && !quorum.OnReceipt(provider) && quorum.Counts(provider, n.Name, f.Observation) {
 			names, sql = append(names, sub.Name), append(sql, "ALTER SUBSCRIPTION "+schema.QuoteIdent(sub.Name)+" SET (synchronous_commit = local)")
 		}
 	}

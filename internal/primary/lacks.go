@@ -55,7 +55,7 @@ func lacksLost(w planner.World, n topology.NodeState, origin string) string {
 			return fmt.Sprintf("%s cannot be read, and may have more transactions of %s", s.Name, origin)
 		case unknown:
 			return fmt.Sprintf("nothing shows yet which subscription of %s reads from %s", s.Name, origin)
-		case sub.Worker == topology.WorkerBusy && (!fenced || sub.Enabled):
+		case sub.Worker == topology.WorkerBusy && (!fenced || sub.Enabled || len(sub.Stores) > 0):
 			return fmt.Sprintf("%s is still applying transactions of %s", s.Name, origin)
 		default:
 			survivors = append(survivors, s)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"healer/internal/data/server/db"
+	"healer/internal/primary/term"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -23,6 +24,8 @@ type catalog struct {
 	OriginsUsed  int               `json:"origins_used"`
 	// Neighbours counts the recovery slots of the server's other databases, whose recoveries would run at the same time.
 	Neighbours int `json:"neighbours"`
+	// Receivers are as in topology.NodeState.
+	Receivers map[string]uint32 `json:"receivers"`
 	// Oldest is the oldest transaction that has written anything, if it has been open for a long time.
 	Oldest *openTransaction `json:"oldest"`
 }
@@ -140,6 +143,9 @@ func (s Subscription) stranded(d Dialect) bool {
 	return s.Stopped(d) && slices.ContainsFunc(s.Workers, func(w Worker) bool { return w.stranded(d) })
 }
 
+const receiversJSON = `(SELECT jsonb_object_agg(slot_name, active_pid) FROM pg_replication_slots
+	WHERE temporary AND database = current_database() AND starts_with(slot_name, '` + term.ReceiverPrefix + `'))`
+
 func (t nodeDialect) catalogSQL() string {
 	origins := `0`
 	if t.grants.Progress {
@@ -155,6 +161,7 @@ func (t nodeDialect) catalogSQL() string {
 	'senders_used', (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'walsender'),
 	'neighbours', (SELECT count(*) FROM pg_replication_slots
 		WHERE database <> current_database() AND ` + db.IsRecoverySlot + ` AND NOT temporary),
+	'receivers', ` + receiversJSON + `,
 	'oldest', ` + oldestSQL + `,
 	'origins_used', ` + origins + `)`
 }

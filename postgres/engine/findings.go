@@ -118,8 +118,9 @@ func capacityFindings(b base, c catalog, n topology.NodeState, peers int) []topo
 			Remedy: fmt.Sprintf("ALTER SYSTEM SET %s = '%d' (a restart is needed to change it)", setting, used+need),
 		})
 	}
-	need("free_slots", "max_replication_slots", c.SlotsUsed, slots)
-	need("free_wal_senders", "max_wal_senders", c.SendersUsed, clones)
+	// Receivers leave some free themselves, and are gone when the primary is lost.
+	need("free_slots", "max_replication_slots", c.SlotsUsed-len(c.Receivers), slots)
+	need("free_wal_senders", "max_wal_senders", c.SendersUsed-len(c.Receivers), clones)
 	need("free_origins", originSetting, c.OriginsUsed, peers+1+c.Neighbours)
 	return out
 }

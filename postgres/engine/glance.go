@@ -74,8 +74,9 @@ type glanceResult struct {
 	Slots    []topology.Slot         `json:"slots"`
 	Marks    []string                `json:"marks"`
 	// Workers are as in baseline. A subscription that is disabled has none.
-	Workers      map[uint32][]int `json:"workers"`
-	StandbyNames string           `json:"standby_names"`
+	Workers      map[uint32][]int  `json:"workers"`
+	StandbyNames string            `json:"standby_names"`
+	Receivers    map[string]uint32 `json:"receivers"`
 }
 
 // glanceSQL avoids pg_stat_activity, because reading that view makes the server copy the state of all its processes.
@@ -83,6 +84,7 @@ const glanceSQL = `SELECT jsonb_build_object('started_at', ` + startedAtSQL + `,
 	'now', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint, 'flushed', pg_current_wal_flush_lsn(),
 	'progress', (SELECT jsonb_object_agg(external_id, remote_lsn) FROM pg_show_replication_origin_status() WHERE external_id IS NOT NULL),
 	'slots', ` + postgres.SlotsJSON + `, 'marks', ` + postgres.MarksJSON + `, 'standby_names', current_setting('synchronous_standby_names'),
+	'receivers', ` + receiversJSON + `,
 	'workers', (SELECT jsonb_object_agg(s.oid, ARRAY(SELECT pid FROM pg_stat_get_subscription(NULL) WHERE subid = s.oid AND s.subenabled))
 		FROM pg_subscription s WHERE s.subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())))`
 
@@ -111,5 +113,5 @@ func (b baseline) holdsFor(g glanceResult) bool {
 	sameSlot := func(was, now topology.Slot) bool { return was.Name == now.Name && was.WALStatus == now.WALStatus }
 	sameWorkers := func(was, now []int) bool { return slices.Equal(was, slices.Sorted(slices.Values(now))) }
 	return g.StartedAt == b.state.Identity.StartedAt && g.StandbyNames == b.state.StandbyNames && slices.Equal(g.Marks, b.marks) &&
-		slices.EqualFunc(b.state.Slots, g.Slots, sameSlot) && maps.EqualFunc(b.workers, g.Workers, sameWorkers)
+		slices.EqualFunc(b.state.Slots, g.Slots, sameSlot) && maps.EqualFunc(b.workers, g.Workers, sameWorkers) && maps.Equal(b.state.Receivers, g.Receivers)
 }

@@ -119,6 +119,9 @@ func markSubject(database, name string) string {
 	if r, ok := term.ParseRecord(database, name); ok {
 		return r.Node
 	}
+	if s, ok := term.ParseStore(database, name); ok {
+		return s.Provider
+	}
 	if node, ok := term.ParseTail(database, name); ok {
 		return node
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/primary/term"
 	"healer/postgres"
 	"healer/postgres/conninfo"
 	"healer/postgres/mark"
@@ -167,7 +168,7 @@ func (e *Engine) observe(ctx context.Context, node string) (topology.NodeState, 
 	e.providers.learn(ctx, node, c.Subscriptions, n.Fences)
 	n.Subscriptions = e.exported(t, node, s.Database(), c.Subscriptions, c.Marks)
 	e.recordFeeds(node, n.Subscriptions)
-	n.Slots = c.Slots
+	n.Slots, n.Receivers = c.Slots, c.Receivers
 	e.classify(node, n.Slots)
 	e.recordConfirmed(node, n.Slots)
 	n.Findings = append(findings(t, b, c, n, len(e.names)-1), t.survey(ctx, s)...)
@@ -229,6 +230,11 @@ func (e *Engine) exported(d Dialect, node, database string, subs []Subscription,
 			}),
 		}
 		out[i].Asked, out[i].SynchronousCommit = askedAt(database, s.ID, marks), s.SynchronousCommit
+		for _, name := range marks {
+			if store, is := term.ParseStore(database, name); is && store.Subscription == s.ID {
+				out[i].Stores = append(out[i].Stores, name)
+			}
+		}
 		if info, err := conninfo.ParseStored(s.ConnInfo); err == nil {
 			out[i].Application = info.Get("application_name")
 		}

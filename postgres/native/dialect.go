@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"healer/internal/primary/term"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -55,6 +56,14 @@ const open = `coalesce(a.state = 'active' OR a.backend_xid IS NOT NULL, false)`
 const skipped = `s.subenabled AND s.subtwophasestate = 'd' AND coalesce((pg_xact_commit_timestamp_origin(s.xmin)).roident
 			= (SELECT r.roident FROM pg_replication_origin r WHERE r.roname = 'pg_' || s.oid), false)`
 
+// storeIsApplied is an SQL condition on a row s of pg_subscription: it is fenced, and the node's agent is applying the commits that it
+// has confirmed, or has not had three seconds to begin. That counts as a worker, because the subscription's progress is not final.
+const storeIsApplied = `NOT s.subenabled AND EXISTS (SELECT FROM pg_replication_origin store, pg_replication_origin fence
+				WHERE starts_with(store.roname, concat('healer:store:', current_database(), ':', s.oid, ':'))
+					AND starts_with(fence.roname, concat('healer:fence:', current_database(), ':', s.oid, ':'))
+					AND (EXISTS (SELECT FROM pg_stat_get_activity(NULL) WHERE application_name = '` + term.ApplyingSession + `' || s.oid AND pg_has_role(usesysid, s.subowner, 'USAGE'))
+						OR CASE WHEN current_setting('track_commit_timestamp')::boolean THEN abs(extract(epoch FROM clock_timestamp() - pg_xact_commit_timestamp(fence.xmin))) < 3 END))`
+
 // Subscriptions reads pg_subscription and pg_stat_subscription.
 func (Dialect) Subscriptions(g engine.Grants) string {
 	progress, join, conninfo, skips := `'0/0'`, ``, `''`, `false`
@@ -88,7 +97,7 @@ func (Dialect) Subscriptions(g engine.Grants) string {
 				'quiet', coalesce(extract(epoch FROM clock_timestamp() - w.last_msg_receipt_time), 0)))
 			FROM pg_stat_subscription w
 			LEFT JOIN pg_stat_activity a ON a.pid = w.pid AND a.backend_type LIKE 'logical replication%'
-			WHERE w.subid = s.oid AND w.pid IS NOT NULL), '[]')
+			WHERE w.subid = s.oid AND w.pid IS NOT NULL), CASE WHEN ` + storeIsApplied + ` THEN '[{"sync": true}]' ELSE '[]' END::jsonb)
 	) ORDER BY s.subname)
 	FROM pg_subscription s ` + join + `
 	WHERE s.subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())

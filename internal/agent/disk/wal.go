@@ -18,10 +18,14 @@ func FreeForWAL(dataDir string, systemID uint64) (int64, error) {
 	if _, err := os.Stat(filepath.Join(dataDir, "standby.signal")); err == nil || found != systemID {
 		return 0, fmt.Errorf("%s on the agent's host belongs to another server", dataDir)
 	}
+	return Free(filepath.Join(dataDir, "pg_wal"))
+}
+
+// Free returns how many bytes are free on the file system of a directory.
+func Free(dir string) (int64, error) {
 	var fs syscall.Statfs_t
-	wal := filepath.Join(dataDir, "pg_wal")
-	if err := syscall.Statfs(wal, &fs); err != nil {
-		return 0, &os.PathError{Op: "statfs", Path: wal, Err: err}
+	if err := syscall.Statfs(dir, &fs); err != nil {
+		return 0, &os.PathError{Op: "statfs", Path: dir, Err: err}
 	}
 	return int64(fs.Bavail * uint64(fs.Bsize)), nil //nolint:gosec // no disk has 8 EiB
 }

@@ -104,6 +104,8 @@ func switched(s api.Switched) string {
 func (p *page) primary(s api.Status) {
 	switch role := s.Primary; {
 	case role == nil:
+	case role.Takeover > 0:
+		p.line(cell{text: fmt.Sprintf("primary: %s (term %d); a takeover would take about %s", role.Node, role.Term, time.Duration(role.Takeover))})
 	case role.Node != "":
 		p.line(cell{text: fmt.Sprintf("primary: %s (term %d)", role.Node, role.Term)})
 	default:

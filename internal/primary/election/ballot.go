@@ -48,6 +48,8 @@ type Ballot struct {
 	// Fit is set if the sender's node is eligible to be the primary.
 	Fit   bool  `json:"fit,omitempty"`
 	Stage Stage `json:"stage,omitempty"`
+	// Stores is set by every release that applies the agents' stores before it takes over.
+	Stores bool `json:"s,omitempty"`
 	// Lease is how long a vote given in answer to this ballot must be honoured. Urgent asks for an immediate answer.
 	Lease  time.Duration `json:"lease,omitempty"`
 	Urgent bool          `json:"urgent,omitempty"`

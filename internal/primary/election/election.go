@@ -174,7 +174,7 @@ func (e *Election) Ballot(now time.Time) Ballot {
 }
 
 func (e *Election) ballot(now time.Time) Ballot {
-	b := Ballot{Stamp: e.stamp, Term: e.saved.Term, Fit: e.fit(now), Stage: e.claim.stage}
+	b := Ballot{Stamp: e.stamp, Term: e.saved.Term, Fit: e.fit(now), Stage: e.claim.stage, Stores: true}
 	if e.promise.to != e.rules.Self { // only this node counts its own vote, and space in a datagram is scarce
 		b.Vote = e.cast()
 	}
@@ -243,6 +243,8 @@ type View struct {
 	Owed []string
 	// Handed is set if the previous primary handed over the role, and so has already disconnected its own clients.
 	Handed bool
+	// AllStore is set if the last ballot of every node had Ballot.Stores, and SomeOutdated if that of one lacked it.
+	AllStore, SomeOutdated bool
 }
 
 // Equal reports whether two views are the same.
@@ -254,10 +256,13 @@ func (v View) Equal(o View) bool {
 // View returns the current state. It shows this member as Serving only while the member may tell clients that it is the primary.
 func (e *Election) View(now time.Time) View {
 	e.advance(now)
-	v := View{Term: e.memory.Term, Served: e.memory.Served, Voters: e.voters(now), Needed: e.rules.majority()}
+	v := View{Term: e.memory.Term, Served: e.memory.Served, Voters: e.voters(now), Needed: e.rules.majority(), AllStore: true}
 	for _, n := range e.rules.Nodes {
 		if e.eligible(n, now) {
 			v.Fit = append(v.Fit, n)
+		}
+		if h, known := e.heard[n]; n != e.rules.Self && !h.Stores {
+			v.AllStore, v.SomeOutdated = false, v.SomeOutdated || known
 		}
 	}
 	if c := e.claim; c.stage >= Elected {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"healer/internal/primary/quorum"
 	"healer/internal/primary/term"
 	"healer/planner"
 	"healer/topology"
@@ -71,8 +72,12 @@ func (in Input) indispensable(node string) string {
 			return name + " is down, or has not rejoined yet"
 		}
 	}
+	primary, _ := obs.Node(in.Primary)
+	n, _ := obs.Node(node)
+	sub, _ := n.From(in.Primary)
 	if slices.ContainsFunc(obs.Names(), func(other string) bool {
-		return other != node && other != in.Primary && in.progress(other) >= in.progress(node) && !term.WasBehind(obs, other)
+		stores := len(sub.Stores) == 0 || quorum.Receives(primary, other)
+		return other != node && other != in.Primary && in.progress(other) >= in.progress(node) && stores && !term.WasBehind(obs, other)
 	}) {
 		return ""
 	}

@@ -35,7 +35,7 @@ func links(n topology.NodeState, obs topology.Observation) []link {
 
 // Strangers returns the names in a node's setting that match no subscription of the mesh, such as those of physical standbys.
 func Strangers(n topology.NodeState, obs topology.Observation) []string {
-	return Parse(n.StandbyNames).strangers(links(n, obs))
+	return ByNode(n.StandbyNames).strangers(links(n, obs))
 }
 
 func (n Names) strangers(all []link) []string {
@@ -46,7 +46,7 @@ func (n Names) strangers(all []link) []string {
 
 // Counts reports whether a peer's confirmation counts for the commits of a node.
 func Counts(n topology.NodeState, peer string, obs topology.Observation) bool {
-	return slices.ContainsFunc(links(n, obs), func(l link) bool { return l.peer == peer && Parse(n.StandbyNames).has(l.application) })
+	return slices.ContainsFunc(links(n, obs), func(l link) bool { return l.peer == peer && ByNode(n.StandbyNames).has(l.application) })
 }
 
 // ListsMesh reports whether a node's setting lists at least one subscription of the mesh.
@@ -58,7 +58,7 @@ func ListsMesh(n topology.NodeState, obs topology.Observation) bool {
 // the Strangers can confirm a commit in place of a peer, and so lowers the number. But if a peer is unreachable, so that its
 // application_name is unknown, one such name is assumed to be that peer's.
 func Of(n topology.NodeState, obs topology.Observation) (q topology.Quorum) {
-	names, all := Parse(n.StandbyNames), links(n, obs)
+	names, all := ByNode(n.StandbyNames), links(n, obs)
 	strangers := len(names.strangers(all))
 	for _, l := range all {
 		known := names.has(l.application)
@@ -110,7 +110,7 @@ func Wanted(n topology.NodeState, obs topology.Observation) Names {
 }
 
 func wantedWithout(n topology.NodeState, obs topology.Observation, leftOut func(peer string) bool) (names Names) {
-	listed, all := Parse(n.StandbyNames), links(n, obs)
+	listed, all := ByNode(n.StandbyNames), links(n, obs)
 	strangers, peers := listed.strangers(all), 0
 	for _, l := range all {
 		if obs.Rebuilding(l.peer) {
@@ -131,13 +131,13 @@ func wantedWithout(n topology.NodeState, obs topology.Observation, leftOut func(
 
 // Unread returns the members that must still be read because they may be the only ones with an acknowledged commit of the lost
 // node. It returns none if the members already read are enough. A member counts as read once its subscription to the lost node is
-// disabled and applies nothing: it then cannot confirm anything more, so the LSN that it has reached is final.
+// disabled and applies nothing, and its agent has no store left: it then cannot confirm anything more, and has all that it has confirmed.
 func Unread(q topology.Quorum, lost string, obs topology.Observation) []string {
 	unread := slices.DeleteFunc(slices.Clone(q.Members), func(name string) bool {
 		n, _ := obs.Node(name)
 		sub, reads := n.From(lost)
 		_, fenced := n.FenceOf(lost)
-		return n.Reachable && !n.InRecovery && !obs.Rebuilding(name) && reads && fenced && !sub.Enabled && sub.Worker != topology.WorkerBusy
+		return n.Reachable && !n.InRecovery && !obs.Rebuilding(name) && reads && fenced && !sub.Enabled && sub.Worker != topology.WorkerBusy && len(sub.Stores) == 0
 	})
 	if len(unread) < q.Needed && caughtUp(q, lost, obs) {
 		return nil
@@ -164,8 +164,8 @@ func Awaited(last topology.Quorum, lost string, obs topology.Observation) string
 	for _, q := range candidates {
 		if unread := Unread(q, lost, obs); len(unread) > 0 {
 			slices.Sort(unread)
-			return fmt.Sprintf("commits that %s has acknowledged may be only on %s, of which %d must be read and fenced",
-				lost, strings.Join(unread, ", "), max(len(unread)-q.Needed+1, 1))
+			return fmt.Sprintf("commits that %s has acknowledged may be only on %s, of which %d must be read and fenced%s",
+				lost, strings.Join(unread, ", "), max(len(unread)-q.Needed+1, 1), unapplied(unread, lost, obs))
 		}
 	}
 	return ""
@@ -181,10 +181,14 @@ func Lacking(n topology.NodeState, obs topology.Observation, flows topology.Flow
 func lacking(n topology.NodeState, obs topology.Observation, flows topology.Flows, failed []string, whyNot func(peer string) string) string {
 	q := Of(n, obs)
 	var missing []string
+	receivers := 0
 	for _, l := range links(n, obs) {
 		peer, _ := obs.Node(l.peer)
 		sub, _ := peer.From(n.Name)
 		flow, _ := flows.Of(n.Name, l.peer)
+		if peer.Reachable && Receives(n, l.peer) && whyNot(l.peer) == "" {
+			receivers++
+		}
 		switch {
 		case !slices.Contains(q.Members, l.peer):
 		case !peer.Reachable && (!l.slot.Active || slices.Contains(failed, l.peer)):
@@ -197,7 +201,7 @@ func lacking(n topology.NodeState, obs topology.Observation, flows topology.Flow
 			missing = append(missing, "the subscription of "+l.peer+" is disabled")
 		}
 	}
-	if len(q.Members)-len(missing) >= q.Needed {
+	if subscriptions := len(q.Members) - len(missing); subscriptions >= q.Needed || subscriptions+receivers >= 2*q.Needed-1 {
 		return ""
 	}
 	return fmt.Sprintf("its commits wait for %d of %s, but %s", q.Needed, strings.Join(q.Members, ", "), strings.Join(missing, " and "))

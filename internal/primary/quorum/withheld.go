@@ -37,7 +37,7 @@ func Confirmers(n topology.NodeState, obs topology.Observation) Names {
 // Widened returns a node whose list Healer manages, as if no peer were left out. Any peer may have been listed a moment ago, or be
 // listed next, so this is the list that a successor has to assume.
 func Widened(n topology.NodeState, obs topology.Observation) topology.NodeState {
-	names := Parse(n.StandbyNames)
+	names := ByNode(n.StandbyNames)
 	if names.Needed == 0 {
 		return n
 	}

@@ -58,8 +58,19 @@ const (
 	SetStandbyNames Kind = "set synchronous_standby_names"
 	// ResetStandbyNames removes that setting if Healer has made it.
 	ResetStandbyNames Kind = "reset synchronous_standby_names"
-	// ConfirmAtOnce makes the subscriptions in Links flush each commit.
-	ConfirmAtOnce Kind = "set synchronous_commit of a subscription"
+	// SetFlushing gives the subscriptions in Links the synchronous_commit that they have there.
+	SetFlushing Kind = "set synchronous_commit of a subscription"
+	// Receive stores and confirms what the provider of the own subscription in Links commits, until it is cancelled or fails.
+	Receive Kind = "store the primary's commits"
+	// ApplyStored applies the stores of the own, fenced subscription in Links, and removes their marks.
+	ApplyStored Kind = "apply the commits that it has confirmed"
+	// RetireStores removes the marks of the stores in Links. For a store of the own node's commits, it first makes sure that its
+	// receiver is gone, and waits until the subscription has confirmed all that was committed until then.
+	RetireStores Kind = "remove the mark of a store"
+	// RemoveStores deletes the agent's stores that have no mark.
+	RemoveStores Kind = "remove old stores"
+	// FreeSenders ends the wait of a commit on the own server that holds a lock which the walsenders need.
+	FreeSenders Kind = "end a commit's wait that blocks replication"
 	// SaveCaughtUp stores that Server has caught up, for Saved.
 	SaveCaughtUp Kind = "save whether the node has caught up"
 )

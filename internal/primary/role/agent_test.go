@@ -16,6 +16,8 @@ import (
 type disk struct {
 	votes    election.Memory
 	caughtUp *topology.Identity
+	// stores are keyed by their marks.
+	stores map[string]*store
 }
 
 // agent runs the real election and the real role. Its failure detector and its actions are models.
@@ -25,6 +27,7 @@ type agent struct {
 	in       role.Input
 	answer   role.Answer
 	running  []*action
+	receiver *store
 	// silentFor counts, for each server, the ticks since it last answered.
 	silentFor []int
 	// news is set if an input of the role has changed.
@@ -46,6 +49,9 @@ type action struct {
 func (w *world) startAgent(n *node) {
 	if n.agent != nil {
 		return
+	}
+	if n.disk.stores == nil {
+		n.disk.stores = map[string]*store{}
 	}
 	rules := election.Rules{Self: n.name, Nodes: w.names, Lease: lease, Grace: lease}
 	n.agent = &agent{
@@ -185,6 +191,9 @@ func (w *world) advance(n *node, a *action) bool {
 		if a.Kind == role.Observe && a.result.Err == nil && a.began.After(n.in.ReadAt) {
 			n.in.World.Observation, n.in.ReadAt = a.seen, a.began
 		}
+		if a.Kind == role.Receive {
+			w.endReceiver(n)
+		}
 		n.in.Results, n.news = append(n.in.Results, *a.result), true
 		return true
 	case w.now < a.due:
@@ -201,7 +210,13 @@ func (w *world) advance(n *node, a *action) bool {
 
 // waits reports whether an action that waits for other nodes has to go on waiting.
 func (w *world) waits(n *node, a *action) bool {
-	if a.Kind != role.AwaitApplied && a.Kind != role.AwaitSchema {
+	switch a.Kind {
+	case role.Receive:
+		return w.receive(n, a)
+	case role.RetireStores:
+		return w.retirementWaits(n, a)
+	case role.AwaitApplied, role.AwaitSchema:
+	default:
 		return false
 	}
 	for _, origin := range w.nodes[len(a.goal):] {
@@ -253,6 +268,9 @@ func (w *world) perform(n *node, a *action) bool {
 			res.WasWritable = !on.readOnly && !on.typo
 			res.Err = on.reload(!on.readOnly, func() { on.readOnly = true })
 		})
+	case role.RetireStores:
+		sub := a.Links[0].Subscription
+		each(a.Links[0].Node, func(on *node) { on.from[w.node(sub.Provider).index].unmark(sub.Stores...) })
 	case role.EndSessions:
 		each(a.Node, w.endSessions)
 	default:
@@ -302,6 +320,12 @@ func (w *world) onOwnServer(n *node, a *action) {
 		if n.session || len(n.waiting) > 0 {
 			res.Sessions.Writers = []int{1}
 		}
+	case role.ApplyStored:
+		w.applyStored(n, a)
+	case role.RemoveStores:
+		w.removeStores(n)
+	case role.FreeSenders:
+		n.catalogLocked = false
 	case role.EndMigrations:
 		w.endSessions(n)
 	case role.TakeSequences:

@@ -2,9 +2,11 @@ package role
 
 import (
 	"slices"
+	"time"
 
 	"healer/internal/primary"
 	"healer/internal/primary/quorum"
+	"healer/topology"
 )
 
 // keepStandbyNames sets synchronous_standby_names on the own server, and makes its subscriptions confirm without delay.
@@ -13,7 +15,7 @@ func (s *step) keepStandbyNames() {
 		return
 	}
 	s.quorumAt = s.Now
-	s.confirmAtOnce()
+	s.keepFlushing()
 	t, want := s.task(SetStandbyNames, ""), unless(!s.quorumRequired(), s.reading.confirmers)
 	switch {
 	case t.running != 0 || !s.readSince(t.ended):
@@ -31,23 +33,48 @@ func (s *step) listsOnlyConfirmers() bool {
 	if !t.stuck() && (t.running != 0 || !s.readSince(t.ended)) {
 		return false
 	}
-	return quorum.Parse(s.own.StandbyNames).Needed >= max(s.confirmersNeeded(), 1) && !slices.ContainsFunc(s.peers(), func(peer string) bool {
+	return quorum.ByNode(s.own.StandbyNames).Needed >= max(s.confirmersNeeded(), 1) && !slices.ContainsFunc(s.peers(), func(peer string) bool {
 		return quorum.Withheld(s.own, peer, obs) != "" && quorum.Counts(s.own, peer, obs)
 	})
 }
 
-func (s *step) confirmAtOnce() {
-	var slow []primary.Link
-	for _, sub := range s.own.Subscriptions {
-		if sub.Provider != "" && sub.SynchronousCommit == "off" && !s.own.FlushesOften {
-			slow = append(slow, primary.Link{Node: s.node, Subscription: sub})
+// keepFlushing has each subscription flush every commit, because otherwise it confirms only after wal_writer_delay. But a node that does
+// so cannot keep up with many clients, so it stops while it is busy and the receivers confirm. The primary undoes that if they are gone.
+func (s *step) keepFlushing() {
+	var wrong []primary.Link
+	for _, n := range s.World.Observation.Nodes {
+		for _, sub := range n.Subscriptions {
+			if want := s.flushing(n, sub); want != sub.SynchronousCommit {
+				sub.SynchronousCommit = want
+				wrong = append(wrong, primary.Link{Node: n.Name, Subscription: sub})
+			}
 		}
 	}
-	t := s.task(ConfirmAtOnce, "")
+	t := s.task(SetFlushing, "")
 	switch {
-	case len(slow) == 0:
+	case len(wrong) == 0:
 		t.Err = nil
 	case s.readSince(t.ended):
-		s.start(t, t.ended.Add(checkEvery), Action{Links: slow, Limit: slowLimit})
+		s.start(t, t.ended.Add(checkEvery), Action{Links: wrong, Limit: slowLimit})
+	}
+}
+
+// flushing returns the synchronous_commit that this agent wants a node's subscription to have.
+func (s *step) flushing(n topology.NodeState, sub topology.Subscription) string {
+	own, off := n.Name == s.node, sub.SynchronousCommit == "off"
+	switch {
+	case sub.Provider == "" || n.InRecovery:
+	case own && s.Busy && !sub.Skipped && quorum.OnReceipt(s.observed(sub.Provider)):
+		return "off"
+	case off && !n.FlushesOften && (own || sub.Provider == s.node && s.answer.Serves != 0 && !quorum.OnReceipt(s.own)):
+		return "local"
+	}
+	return sub.SynchronousCommit
+}
+
+// freeSenders does not ask whether the node still serves, because a lock on a catalog keeps Healer from reading the server too.
+func (s *step) freeSenders() {
+	if t := s.task(FreeSenders, ""); s.quorumRequired() && (s.View.Served.Node == s.node || !s.Policy.OneWriter) {
+		s.start(t, t.ended.Add(2*checkEvery), Action{Limit: time.Minute})
 	}
 }

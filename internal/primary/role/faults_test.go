@@ -43,6 +43,8 @@ var faults = []fault{
 	{"gets a typo in its configuration", false, func(_ *world, n *node) { n.typo = true }},
 	{"shuts down smartly", false, func(w *world, n *node) { n.refusingSince = w.now }},
 	{"sends nothing to a peer", false, func(w *world, n *node) { w.anyNode().from[n.index].starved = true }},
+	{"has all its apply workers held back", false, (*world).holdWorkers},
+	{"has a full disk under its agent", false, func(_ *world, n *node) { n.diskFull = true }},
 	{"loses its data directory", false, func(w *world, n *node) { w.forget(n) }},
 	{"is lost, and all agents lose their data directories", true, func(w *world, n *node) {
 		for _, each := range w.nodes {
@@ -99,7 +101,7 @@ func randomWorld(seed uint64, removed string) *world {
 	all := setups()
 	s := all[int(seed/2)%len(all)]
 	if seed%2 == 0 {
-		s = setup{3 + 2*int(seed/2%3/2), true, true, planner.ModeAuto}
+		s = setup{3 + 2*int(seed/2%3/2), true, true, planner.ModeAuto, seed%8 != 0}
 	}
 	w := newWorld(seed, s, removed)
 	if w.chance(4) {

@@ -23,6 +23,8 @@ type Input struct {
 	Balancers Balancers
 	// SchemaStopsLinks is set if a subscription to this node has stopped at a change that may need a migration.
 	SchemaStopsLinks bool
+	// Busy is set if the primary commits faster than the own node can flush each commit.
+	Busy bool
 	// Stopping is set once the agent has been told to stop.
 	Stopping bool
 	// Requests and Results are those that have arrived since the last Step.
@@ -34,6 +36,9 @@ type Input struct {
 type Policy struct {
 	// OneWriter is writers: primary, and Quorum is commit: quorum.
 	OneWriter, Quorum bool
+	// Receivers is set if agents may confirm commits. That takes one writer, whose schema changes are recorded: only then can a
+	// node apply a store without the node that has sent it.
+	Receivers bool
 	// EndsSessions allows the agent to end the sessions of clients on a former primary.
 	EndsSessions bool
 	// Witness is set if the agent has no server, and Preferred if its node is in primary.prefer.

@@ -32,7 +32,7 @@ func (w *world) heal() {
 			return
 		}
 	}
-	if 2*len(h.up) < len(w.nodes) {
+	if 2*len(h.up) < len(w.nodes) || slices.ContainsFunc(w.nodes, h.awaitsStores) {
 		return
 	}
 	if slices.Contains(w.orders.Paused, "") {
@@ -52,6 +52,10 @@ func (w *world) heal() {
 
 func (h healer) fenced(n *node) bool {
 	return slices.ContainsFunc(h.up, func(reader *node) bool { return reader.from[n.index].fenced })
+}
+
+func (h healer) awaitsStores(origin *node) bool {
+	return slices.ContainsFunc(h.up, func(n *node) bool { return h.applying(n, origin) })
 }
 
 func (h healer) fence(lost *node) (acted bool) {

@@ -11,13 +11,13 @@ import (
 // reading is what an observation says about the own node. It is kept, because a primary takes many steps for each observation.
 type reading struct {
 	// These are the inputs for which it was worked out.
-	at     time.Time
-	lost   []string
-	quorum bool
+	at                time.Time
+	lost              []string
+	quorum, receivers bool
 
 	// outside is why the node is not part of the mesh, and lacking why its commits would block.
 	outside, lacking string
-	// With commit: quorum, confirmers is what synchronous_standby_names should be, and needed the number in it. waits is set if
+	// With commit: quorum, confirmers is what synchronous_standby_names should be, and needed the number of nodes. waits is set if
 	// commits wait for other nodes already.
 	confirmers string
 	needed     int
@@ -26,16 +26,21 @@ type reading struct {
 
 func (s *step) digest() {
 	w, obs, lost := s.World, s.World.Observation, s.World.Lost()
-	if was := s.reading; was.at.Equal(s.ReadAt) && was.quorum == s.Policy.Quorum && slices.Equal(was.lost, lost) {
+	receivers := s.confirmsOnReceipt()
+	if was := s.reading; was.at.Equal(s.ReadAt) && was.receivers == receivers && was.quorum == s.Policy.Quorum && slices.Equal(was.lost, lost) {
 		return
 	}
-	r := reading{at: s.ReadAt, lost: lost, quorum: s.Policy.Quorum, outside: primary.Outside(w, s.node)}
+	r := reading{at: s.ReadAt, lost: lost, quorum: s.Policy.Quorum, receivers: receivers, outside: primary.Outside(w, s.node)}
 	switch {
 	case !s.own.Reachable:
 		r.needed = s.reading.needed
 	case s.Policy.Quorum:
 		names := quorum.Confirmers(s.own, obs)
-		r.confirmers, r.needed = names.String(), names.Needed
+		r.needed = names.Needed
+		if receivers {
+			names = quorum.WithReceivers(names, s.own, obs)
+		}
+		r.confirmers = names.String()
 		r.waits = r.needed > 0 && r.confirmers == s.own.StandbyNames || quorum.Of(quorum.Widened(s.own, obs), obs).Needed > 0
 		r.lacking = quorum.LackingConfirmers(s.own, obs, w.Flows, lost)
 	case s.own.StandbyNames != "":

@@ -22,6 +22,7 @@ func (s *step) report() {
 		a.VacantSince = s.servedAt
 	}
 	s.reportSettings()
+	s.reportStores()
 	if why := s.refusal(); why != "" && s.Probes.Unwell == "" {
 		a.Findings = append(a.Findings, topology.Finding{
 			Code: "writes_refused", Blocking: s.tenure != nil,
@@ -40,7 +41,9 @@ func (s *step) reportSettings() {
 		case !t.stuck():
 		case t.kind == SetWritable, t.kind == SetReadOnly && t.wanted:
 			s.cannot("read_only_unset", t.kind, cmp.Or(t.subject, s.node), t.Err)
-		case s.Policy.Quorum && (t.kind == SetStandbyNames || t.kind == ConfirmAtOnce), t.kind == ResetStandbyNames && t.wanted:
+		case t.kind == FreeSenders && t.wanted && !s.own.Reachable:
+			s.cannot("sessions_remain", t.kind, s.node, t.Err)
+		case s.Policy.Quorum && (t.kind == SetStandbyNames || t.kind == SetFlushing), t.kind == ResetStandbyNames && t.wanted:
 			s.cannot("quorum_unset", t.kind, s.node, t.Err)
 		}
 	}
@@ -58,6 +61,8 @@ func (s *step) cannot(code string, what Kind, node string, err error) {
 func (s *step) whyNoPrimary() (why, remedy string) {
 	switch v := s.View; {
 	case v.Stage == election.Serving:
+	case v.Stage == election.Elected && v.Why != "" && s.awaitedStore() != "" && HealingHeldUp(s.World.Orders) == "":
+		return v.Node + " is elected, but " + v.Why, "start " + s.awaitedStore() + ", or let the agents apply their stores; to give up those commits: " + forceCommand(v.Node)
 	case v.Stage == election.Elected && v.Why != "":
 		return v.Node + " is elected, but " + v.Why,
 			cmp.Or(HealingHeldUp(s.World.Orders), "wait, or mend what the status shows") + "; if it waits for transactions that you can give up: " + forceCommand(v.Node)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -22,9 +23,10 @@ type script struct {
 }
 
 var (
-	strict   = setup{3, true, true, planner.ModeAuto}
-	local    = setup{3, true, false, planner.ModeAuto}
-	balanced = setup{3, false, false, planner.ModeAuto}
+	strict   = setup{3, true, true, planner.ModeAuto, false}
+	storing  = setup{3, true, true, planner.ModeAuto, true}
+	local    = setup{3, true, false, planner.ModeAuto, false}
+	balanced = setup{3, false, false, planner.ModeAuto, false}
 )
 
 func (s script) play(seed uint64, removed string, log io.Writer) error {
@@ -301,7 +303,7 @@ const scriptSeeds = 3
 
 func TestScripts(t *testing.T) {
 	t.Parallel()
-	for _, s := range scripts {
+	for _, s := range slices.Concat(scripts, storeScripts) {
 		for seed := range uint64(scriptSeeds) {
 			var log strings.Builder
 			if err := s.play(seed, "", &log); err != nil {
@@ -324,7 +326,7 @@ func TestEveryConditionIsNeeded(t *testing.T) {
 }
 
 func firstFailure(removed string) error {
-	for _, s := range scripts {
+	for _, s := range slices.Concat(scripts, storeScripts) {
 		if err := s.play(0, removed, nil); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}

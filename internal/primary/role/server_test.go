@@ -34,6 +34,9 @@ type subscription struct {
 	fenced, held        bool
 	// starved keeps it from receiving anything.
 	starved bool
+	// stores are the marks of its agent's stores. fencedAt is when it last was not fenced.
+	stores   []string
+	fencedAt int
 }
 
 // server is a model of PostgreSQL.
@@ -59,6 +62,8 @@ type server struct {
 	// With a typo in its configuration, a reload changes nothing. refusingSince is since when it admits no client, or 0.
 	typo          bool
 	refusingSince int
+	// catalogLocked keeps every commit from being confirmed.
+	catalogLocked bool
 }
 
 func (n *node) crash() {
@@ -98,6 +103,9 @@ func (w *world) replicate() {
 	for _, to := range w.nodes {
 		for _, from := range w.nodes {
 			sub := &to.from[from.index]
+			if !sub.fenced {
+				sub.fencedAt = w.now
+			}
 			if !to.streams(from) || w.chance(3) {
 				continue
 			}
@@ -138,8 +146,11 @@ func (w *world) acknowledge(n *node, c *commit) bool {
 		if peer.streams(n) && peer.from[n.index].confirmed >= c.lsn && slices.Contains(n.names.List, peer.name) {
 			confirmations++
 		}
+		if s := peer.receiving(n); s != nil && len(s.commits) >= c.lsn && slices.Contains(n.names.List, term.ReceiverName(peer.name)) {
+			confirmations++
+		}
 	}
-	if confirmations < n.names.Needed {
+	if confirmations < n.names.Needed || n.catalogLocked {
 		return false
 	}
 	w.acknowledgedAt = w.now
@@ -159,7 +170,7 @@ func (w *world) acknowledge(n *node, c *commit) bool {
 
 func (w *world) copies(c *commit) (count int) {
 	for _, n := range w.nodes {
-		if n.head.includes(c) {
+		if n.head.includes(c) || n.hasStored(c) {
 			count++
 		}
 	}
@@ -173,6 +184,7 @@ func (w *world) read(host, n *node) topology.NodeState {
 	}
 	state := topology.NodeState{
 		Name: n.name, Reachable: true, Identity: n.identity(), Flushed: topology.LSN(len(n.log)), StandbyNames: n.setting, Owed: slices.Clone(n.marks),
+		Receivers:     map[string]uint32{},
 		Subscriptions: make([]topology.Subscription, 0, len(w.nodes)-1), Slots: make([]topology.Slot, 0, len(w.nodes)-1),
 	}
 	for _, peer := range w.nodes {
@@ -181,6 +193,13 @@ func (w *world) read(host, n *node) topology.NodeState {
 		}
 		from := n.from[peer.index]
 		sub := topology.Subscription{Name: n.name, Provider: peer.name, Enabled: !from.fenced && !from.held, Progress: topology.LSN(from.progress)}
+		sub.Stores = slices.Clone(from.stores)
+		if w.applying(n, peer) {
+			sub.Worker = topology.WorkerBusy
+		}
+		if s := peer.receiving(n); s != nil {
+			state.Receivers[term.ReceiverName(peer.name)] = s.Sender
+		}
 		if from.held {
 			sub.Takeover.Cause = term.Held
 		}

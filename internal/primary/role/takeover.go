@@ -24,7 +24,8 @@ func takeoverTable() []row {
 	return []row{
 		{holds: "its predecessors have no clients", check: (*step).predecessorsClosed, force: attempted},
 		{holds: "no subscription reads from a lost predecessor", check: (*step).predecessorsFenced, beside: true, force: attempted},
-		{holds: "enough of a lost predecessor's confirmers are read", check: (*step).confirmersRead, force: waived},
+		{holds: "it has what its own agent has stored", check: (*step).ownStoresApplied},
+		{holds: "enough of a lost predecessor's confirmers are read", check: (*step).confirmersRead, beside: true, force: waived},
 		{holds: "it has every transaction of a lost predecessor that a survivor has", check: (*step).hasLostTransactions, beside: true, force: waived},
 		{holds: "the schema changes of its live predecessors have arrived", check: (*step).hasSchema, beside: true, force: waived},
 		{holds: "it has applied all that its live predecessors wrote", check: (*step).hasLiveTransactions, force: waived},

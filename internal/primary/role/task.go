@@ -123,7 +123,7 @@ func (s *step) retryPause(waitingSince time.Time) time.Duration {
 func (s *step) cancelUnwanted() {
 	for _, t := range s.tasks {
 		switch t.kind {
-		case AwaitApplied, AwaitSchema, FollowSequences, TakeSequences, Fence, Mark, RecordTerm:
+		case AwaitApplied, AwaitSchema, FollowSequences, TakeSequences, Fence, Mark, RecordTerm, Receive, ApplyStored, RetireStores:
 			if t.running != 0 && !t.wanted && !t.cancelled {
 				t.cancelled = true
 				s.do(Action{Kind: Cancel, ID: t.running})

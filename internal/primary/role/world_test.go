@@ -25,7 +25,8 @@ type node struct {
 	index int
 	server
 	*agent
-	disk disk
+	disk     disk
+	diskFull bool
 	// Nothing runs on a stalled host. Hosts on different sides of the network do not reach each other.
 	stalled bool
 	side    int
@@ -67,15 +68,16 @@ type setup struct {
 	nodes             int
 	oneWriter, quorum bool
 	mode              planner.Mode
+	receivers         bool
 }
 
 // setups returns every configuration that package config accepts.
 func setups() (all []setup) {
 	for _, nodes := range []int{3, 5} {
-		all = append(all, setup{nodes, false, false, planner.ModeObserve})
+		all = append(all, setup{nodes, false, false, planner.ModeObserve, false})
 		for _, mode := range []planner.Mode{planner.ModeAuto, planner.ModeAdvise} {
 			for i := range 4 {
-				all = append(all, setup{nodes, i&1 != 0, i&2 != 0, mode})
+				all = append(all, setup{nodes, i&1 != 0, i&2 != 0, mode, false})
 			}
 		}
 	}
@@ -86,7 +88,7 @@ func newWorld(seed uint64, s setup, removed string) *world {
 	w := &world{rand: rand.New(rand.NewPCG(seed, 2)), removed: removed, acknowledged: &commit{}}
 	w.orders.Policy.Mode = s.mode
 	w.policy = role.Policy{
-		OneWriter: s.oneWriter, Quorum: s.quorum, EndsSessions: s.oneWriter || s.mode == planner.ModeAuto, Preferred: w.chance(2),
+		OneWriter: s.oneWriter, Quorum: s.quorum, Receivers: s.receivers, EndsSessions: s.oneWriter || s.mode == planner.ModeAuto, Preferred: w.chance(2),
 		Members: s.nodes, Lease: lease, Drain: 5 * time.Second, TakeoverSchemaWait: time.Minute, HandoverSchemaWait: 8 * time.Second,
 	}
 	w.promised = w.policy.EndsSessions
@@ -203,7 +205,7 @@ func (w *world) mend(except ...*node) {
 }
 
 func (w *world) mendHost(n *node) {
-	n.stalled, n.side, n.typo, n.refusingSince = false, 0, false, 0
+	n.stalled, n.side, n.typo, n.refusingSince, n.diskFull = false, 0, false, 0, false
 	for i := range n.from {
 		n.from[i].starved = false
 	}

@@ -94,7 +94,7 @@ func (b *tailUndo) readWaiting(ctx context.Context) (w tail.Waiting, span tail.S
 func slotBeforeWaiting(n topology.NodeState, obs topology.Observation) (slot topology.Slot, found bool) {
 	slots := slices.DeleteFunc(slices.Clone(n.Slots), func(s topology.Slot) bool { return s.Kind != topology.SlotMesh })
 	slices.SortFunc(slots, func(a, b topology.Slot) int { return cmp.Compare(b.Confirmed, a.Confirmed) })
-	needed := quorum.Parse(n.StandbyNames).Needed
+	needed := quorum.ByNode(n.StandbyNames).Needed
 	for i := 0; i < len(slots) && needed > 0; i++ {
 		slot, found = slots[i], true
 		if quorum.Counts(n, slot.To, obs) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"healer/internal/primary/term"
 	"healer/postgres"
 )
 
@@ -36,7 +37,7 @@ const loginsSQL = `SELECT jsonb_build_object('logins', pg_stat_get_db_sessions(o
 // leaveSQL terminates the sessions of all agents and commands, its own last. A subscription's walsender has the subscription's
 // name, which may begin with healer too.
 const leaveSQL = `SELECT count(pg_terminate_backend(pid)) FROM (SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND ` + ofHealer + `
-	AND (backend_type = 'client backend' OR backend_type = 'walsender' AND application_name = current_setting('application_name'))
+	AND (backend_type = 'client backend' OR backend_type = 'walsender' AND (application_name = current_setting('application_name') OR starts_with(application_name, '` + term.ReceiverPrefix + `')))
 	ORDER BY pid = pg_backend_pid() OFFSET 0) own`
 
 // Check reports whether the server is shutting down, and Healer is leaving it. If it still has a session there, it terminates

@@ -104,11 +104,10 @@ func EndWaitingMigrations(ctx context.Context, s *postgres.Server) (pids []int, 
 	return pids, err
 }
 
-// ConfirmAtOnce makes a subscription flush and confirm each commit immediately. By default the apply worker notices a flush only
-// after wal_writer_delay.
-func ConfirmAtOnce(ctx context.Context, s *postgres.Server, subscription string) error {
+// SetFlushing sets a subscription's synchronous_commit.
+func SetFlushing(ctx context.Context, s *postgres.Server, subscription, value string) error {
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
-		return postgres.DDL(ctx, tx, "ALTER SUBSCRIPTION "+postgres.Ident(subscription)+" SET (synchronous_commit = local)")
+		return postgres.DDL(ctx, tx, "ALTER SUBSCRIPTION "+postgres.Ident(subscription)+" SET (synchronous_commit = "+postgres.Literal(value)+")")
 	})
 }
 

@@ -242,7 +242,7 @@ func (p *primaryCluster) settle(ctx context.Context) (primary string, err error)
 func (p *primaryCluster) configured(ctx context.Context, primary string) error {
 	for _, s := range p.Mesh.Nodes() {
 		version, err := localpg.Value[string](ctx, s, `select healer_ddl.version() where healer_ddl.active()
-			and (select count(*) from pg_stat_replication where sync_state = 'quorum') = 2`)
+			and (select count(*) from pg_stat_replication where sync_state = 'quorum' and application_name !~ '^healer_receiver_') = 2`)
 		if err != nil {
 			return fmt.Errorf("%s does not both record and wait for a quorum: %w", s.Name(), err)
 		}

@@ -1,0 +1,60 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"healer/api"
+	"healer/internal/data/compare/conflict"
+	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/permit"
+	"healer/internal/primary/role"
+	"healer/planner"
+	"healer/topology"
+)
+
+// onStores runs an action that concerns the commits which agents confirm.
+func (r *roleDriver) onStores(ctx context.Context, a role.Action) error {
+	switch a.Kind {
+	case role.Receive:
+		return r.stores.Receive(ctx, a.Links[0].Subscription)
+	case role.ApplyStored:
+		return r.applyStored(ctx, a.Links[0].Subscription)
+	case role.RetireStores:
+		return r.stores.Retire(ctx, a.Links[0].Node, a.Links[0].Subscription)
+	case role.RemoveStores:
+		return r.stores.Remove(ctx)
+	default:
+		return fmt.Errorf("the agent has no action to %s", a.Kind)
+	}
+}
+
+// applyStored lets the primary's changes win whatever the clocks say, as an apply worker does.
+func (r *roleDriver) applyStored(ctx context.Context, sub topology.Subscription) error {
+	began := time.Now()
+	obs, _ := r.observer().view.fresh()
+	own, _ := obs.Node(r.node)
+	repair := r.jobs().saved.repairs.Begin(repairs.Purpose{Work: permit.Work(planner.Recovery), Node: sub.Provider})
+	done, err := r.stores.Apply(ctx, sub, repair.Target(own, sub.Provider, sub, conflict.ApplyRemote))
+	if len(done.Ended) > 0 {
+		r.log.Warn("sessions are terminated, because their locks held up the takeover", "pids", done.Ended)
+	}
+	if done.Transactions > 0 {
+		r.log.Info("stored commits are applied", "of", sub.Provider, "transactions", done.Transactions, "took", time.Since(began))
+	}
+	return err
+}
+
+// takeoverTime estimates how long a successor would wait for the survivors, each of which first applies what it has confirmed: for as
+// long as the hindmost is behind the primary.
+func takeoverTime(primary string, obs topology.Observation, behind *lags) api.Duration {
+	var longest time.Duration
+	for _, n := range obs.Nodes {
+		if sub, _ := n.From(primary); len(sub.Stores) > 0 && !behind.flows(primary, n.Name) {
+			lag, _ := behind.of(primary, n.Name)
+			longest = max(longest, lag)
+		}
+	}
+	return api.Duration(longest.Round(time.Second))
+}

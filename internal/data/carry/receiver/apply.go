@@ -1,0 +1,125 @@
+package receiver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"healer/internal/data/carry/apply"
+	"healer/internal/data/carry/replay"
+	"healer/internal/data/carry/store"
+	"healer/internal/data/server/access"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/wal"
+	"healer/internal/primary/term"
+	"healer/postgres"
+	"healer/topology"
+)
+
+// readersTurn is how long the node's readers may hold up a takeover with their locks.
+const readersTurn = time.Second
+
+// Applied is what Apply has done.
+type Applied struct {
+	Transactions int64
+	// Ended are the process ids of the sessions that were in the way.
+	Ended []int
+}
+
+// Apply gives the node what the stores of a fenced subscription have beyond its progress, and removes their marks. Receive must
+// have returned. Until Apply does, the subscription counts as busy.
+func (s *Stores) Apply(ctx context.Context, sub topology.Subscription, target apply.Target) (done Applied, err error) {
+	presence, err := s.own().Session(ctx)
+	if err != nil {
+		return done, err
+	}
+	defer postgres.Hangup(presence)
+	if _, err := db.Query(ctx, presence, "SELECT pg_catalog.set_config('application_name', $1, false)", fmt.Append(nil, term.ApplyingSession, sub.ID)); err != nil {
+		return done, postgres.Wrap(s.Node, err)
+	}
+	ctx, stop := context.WithCancel(ctx)
+	var unblocking sync.WaitGroup
+	unblocking.Go(func() { done.Ended = s.endBlockers(ctx) })
+	done.Transactions, err = s.applyAll(ctx, sub, target)
+	stop()
+	unblocking.Wait()
+	return done, err
+}
+
+func (s *Stores) endBlockers(ctx context.Context) (all []int) {
+	for postgres.Pause(ctx, readersTurn) == nil {
+		pids, _ := access.EndBlockers(ctx, s.own()) // after an error, the next turn tries again
+		all = append(all, pids...)
+	}
+	return all
+}
+
+// applyAll may take the stores in any order, because each begins at or before the node's progress.
+func (s *Stores) applyAll(ctx context.Context, sub topology.Subscription, target apply.Target) (transactions int64, unread error) {
+	for _, mark := range sub.Stores {
+		applied, err := s.applyOne(ctx, sub, target, mark)
+		transactions += applied
+		switch {
+		case errors.Is(err, store.ErrDamaged):
+			unread = &topology.Fault{
+				Class: topology.Permanent, Code: "store_failed", Err: err,
+				Hint: "start " + sub.Provider + " again; to go on without those commits: healer switchover --to " + s.Node + " --force --dry-run",
+			}
+		case err != nil:
+			return transactions, postgres.Wrap(s.Node, s.explain(err))
+		}
+	}
+	return transactions, unread
+}
+
+func (s *Stores) applyOne(ctx context.Context, sub topology.Subscription, target apply.Target, mark string) (transactions int64, _ error) {
+	session, err := s.takeOrigin(ctx, sub, target)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = session.Close(context.WithoutCancel(ctx)) }()
+	marks, err := s.Engine.MarksOf(ctx, s.Node, sub.Provider)
+	if err != nil || !slices.Contains(marks, mark) { // a successor has retired it
+		return 0, err
+	}
+	tables, err := s.Engine.Tables(ctx, s.Node, sub)
+	if err != nil {
+		return 0, err
+	}
+	m, _ := term.ParseStore(s.own().Database(), mark)
+	from, err := store.FirstAttempt(s.dirOf(m), session.Progress())
+	if err != nil {
+		return 0, err
+	}
+	report, err := replay.Stored(ctx, session, replay.Gap{Origin: sub.Provider, Tables: tables}, from,
+		func(ctx context.Context, from topology.LSN) (*wal.Stream, error) {
+			return wal.OpenStored(ctx, sub.Provider, func(emit func([]byte) error) error { return store.Read(s.dirOf(m), from, emit) }), nil
+		})
+	if err := errors.Join(err, session.Leave(ctx)); err != nil {
+		return report.Applied, err
+	}
+	return report.Applied, s.Engine.ForgetMark(ctx, s.Node, sub.Provider, mark)
+}
+
+// takeOrigin waits until the apply worker has finished its transaction.
+func (s *Stores) takeOrigin(ctx context.Context, sub topology.Subscription, target apply.Target) (*apply.Session, error) {
+	conn, err := s.own().Session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for ; err == nil; err = postgres.Pause(ctx, pollEvery) {
+		var working bool
+		err = s.own().JSON(ctx, &working, "SELECT to_jsonb(EXISTS (SELECT FROM pg_stat_subscription WHERE subid::bigint = $1 AND pid IS NOT NULL))", int64(sub.ID))
+		if err != nil {
+			break
+		}
+		if !working {
+			return apply.NewSession(ctx, conn, target)
+		}
+	}
+	postgres.Hangup(conn)
+	return nil, err
+}

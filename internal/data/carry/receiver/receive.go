@@ -1,0 +1,198 @@
+package receiver
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/data/carry/store"
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/wal"
+	"healer/internal/primary/term"
+	"healer/postgres"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+const (
+	// startLimit is the timeout for making the slot and the mark, and checkLimit that for a look at the own server.
+	startLimit, checkLimit = 30 * time.Second, 5 * time.Second
+	// appliedWithin is how long a receiver that has ended waits for its node. A takeover is quickest if no store is left.
+	appliedWithin = 60 * time.Millisecond
+	// spareSlots is how many slots and walsenders a receiver leaves to recoveries.
+	spareSlots = 2
+	// A node that falls behind at busyCommits for each check is Busy, until there were fewer in calmChecks checks.
+	busyCommits, calmChecks = 25, 10
+)
+
+// reception is one connection to the primary, with its store.
+type reception struct {
+	*Stores
+	sub  topology.Subscription
+	mark string
+	to   *store.Writer
+}
+
+// Receive stores and confirms the transactions that the subscription has yet to apply, until ctx ends or it cannot go on.
+func (s *Stores) Receive(ctx context.Context, sub topology.Subscription) error {
+	starting, cancel := context.WithTimeout(ctx, startLimit)
+	defer cancel()
+	conn, err := s.Servers[sub.Provider].Replication(starting)
+	if err != nil {
+		return err
+	}
+	defer postgres.Hangup(conn)
+	r := &reception{Stores: s, sub: sub}
+	if err := r.start(starting, conn); err != nil {
+		return s.explain(err)
+	}
+	defer func() { _ = r.to.Close() }() // what was confirmed has been flushed
+	err = r.run(ctx, conn)
+	postgres.Hangup(conn)
+	r.unmarkIfApplied(context.WithoutCancel(ctx))
+	return postgres.Wrap(sub.Provider, s.explain(err))
+}
+
+func (r *reception) start(ctx context.Context, conn *pgconn.PgConn) (err error) {
+	if _, err := r.Engine.Replayable(ctx, r.Node, r.sub); err != nil {
+		return &topology.Fault{Class: topology.Transient, Code: "store_failed", Err: err}
+	}
+	if n, err := r.readNode(ctx); err != nil || !n.follows(r.sub) {
+		return cmp.Or(err, r.unfollowed())
+	}
+	if err := r.copySlot(ctx, conn); err != nil {
+		return postgres.Wrap(r.sub.Provider, err)
+	}
+	r.creating.Lock()
+	defer r.creating.Unlock()
+	m := term.Store{Provider: r.sub.Provider, Subscription: r.sub.ID, Sender: conn.PID(), ID: rand.Text()}
+	r.mark = m.Name(r.own().Database())
+	r.to, err = store.Create(r.dirOf(m), r.room)
+	if err != nil {
+		return err
+	}
+	if err := r.own().Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error { return r.markUnlessFenced(ctx, tx) }); err != nil {
+		return errors.Join(err, r.to.Close())
+	}
+	return nil
+}
+
+// copySlotSQL ends an earlier connection whose loss the server has not noticed, and copies the slot if %[3]d others stay free.
+const copySlotSQL = `SET application_name = %[1]s;
+SELECT pg_catalog.pg_terminate_backend(active_pid, 2000) FROM pg_catalog.pg_replication_slots WHERE slot_name = %[1]s;
+SELECT pg_catalog.pg_copy_logical_replication_slot(%[2]s, %[1]s, true)
+WHERE (SELECT pg_catalog.count(*) FROM pg_catalog.pg_replication_slots) + %[3]d < pg_catalog.current_setting('max_replication_slots')::int
+	AND (SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_replication) + %[3]d <= pg_catalog.current_setting('max_wal_senders')::int`
+
+// copySlot begins the store where the node has flushed all before. The copy is temporary, so a dead agent retains no WAL.
+func (r *reception) copySlot(ctx context.Context, conn *pgconn.PgConn) error {
+	got, err := conn.Exec(ctx, fmt.Sprintf(copySlotSQL, db.QuoteLiteral(term.ReceiverName(r.Node)), db.QuoteLiteral(r.sub.Slot), spareSlots)).ReadAll()
+	if err != nil || len(got[2].Rows) > 0 {
+		return err
+	}
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "store_failed", Err: errors.New("too few slots or walsenders are free"),
+		Hint: fmt.Sprintf("raise max_replication_slots and max_wal_senders by %d on each node, and restart it", len(r.Servers)+1),
+	}
+}
+
+// markUnlessFenced takes the lock of a fence. So whoever sees a fence and no store knows that the node confirms nothing more.
+func (r *reception) markUnlessFenced(ctx context.Context, tx postgres.Tx) error {
+	fences, err := postgres.LockMarks(ctx, tx, mark.FencesOf(r.own().Database(), r.sub.ID))
+	switch {
+	case err != nil:
+		return err
+	case len(fences) > 0:
+		return r.unfollowed()
+	}
+	return postgres.CreateMark(ctx, tx, r.mark)
+}
+
+func (r *reception) unfollowed() error {
+	return topology.Faultf(topology.Conflict, "store_failed", "subscription %s of %s has been disabled or altered", r.sub.Name, r.Node)
+}
+
+func (r *reception) run(ctx context.Context, conn *pgconn.PgConn) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	var following sync.WaitGroup
+	defer following.Wait()
+	defer stop(nil)
+	following.Go(func() { stop(r.followNode(ctx)) })
+	return wal.Confirm(ctx, conn, wal.StreamOptions{Node: r.sub.Provider, Slot: term.ReceiverName(r.Node), Publications: r.sub.Publications}, r.to)
+}
+
+// node is the state of the subscription. Its progress is on disk.
+type node struct {
+	Progress                           topology.LSN
+	Publications                       []string
+	Enabled, Marked, Fenced, TakenOver bool
+}
+
+func (n node) follows(sub topology.Subscription) bool {
+	return !n.Fenced && (n.Enabled || n.TakenOver) && slices.Equal(n.Publications, sub.Publications)
+}
+
+const nodeSQL = `SELECT coalesce((SELECT jsonb_build_object('progress', coalesce(pg_replication_origin_progress('pg_' || oid, true), '0/0'),
+	'publications', subpublications, 'enabled', subenabled, 'marked', marked, 'fenced', fenced, 'takenover', taken)
+	FROM pg_subscription, (SELECT bool_or(roname = $2) AS marked, bool_or(starts_with(roname, $3)) AS fenced, bool_or(starts_with(roname, $4)) AS taken FROM pg_replication_origin) marks
+	WHERE oid::bigint = $1), '{}')`
+
+func (r *reception) readNode(ctx context.Context) (n node, err error) {
+	ctx, cancel := context.WithTimeout(ctx, checkLimit)
+	defer cancel()
+	database := r.own().Database()
+	err = r.own().JSON(ctx, &n, nodeSQL, int64(r.sub.ID), r.mark, mark.FencesOf(database, r.sub.ID), mark.TakeoversOf(database, r.sub.ID))
+	if n.TakenOver && n.Progress > 0 { // a transaction that Healer fails to apply moves the progress too
+		n.Progress--
+	}
+	return n, err
+}
+
+// followNode shrinks the store as the node applies it. It returns when the node no longer follows the primary.
+func (r *reception) followNode(ctx context.Context) error {
+	defer r.busy.Store(false)
+	for calm := calmChecks; ; calm++ {
+		before, due := r.to.Commits()
+		if err := postgres.Pause(ctx, checkEvery); err != nil {
+			return err
+		}
+		n, err := r.readNode(ctx)
+		switch {
+		case err != nil:
+			return err
+		case !n.Marked, !n.follows(r.sub):
+			return r.unfollowed()
+		}
+		if now, _ := r.to.Commits(); now-before >= busyCommits {
+			calm = 0
+		}
+		r.busy.Store(calm == 0 && n.Progress < due || calm < calmChecks && r.Busy())
+		if err := r.to.Trim(n.Progress); err != nil {
+			return err
+		}
+	}
+}
+
+// unmarkIfApplied may fail, because Apply or Retire removes the mark otherwise.
+func (r *reception) unmarkIfApplied(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_, end := r.to.Commits()
+	for began := time.Now(); ; {
+		n, err := r.readNode(ctx)
+		if err == nil && n.Progress >= end {
+			_ = r.Engine.ForgetMark(ctx, r.Node, r.sub.Provider, r.mark)
+			return
+		}
+		if err != nil || time.Since(began) > appliedWithin || postgres.Pause(ctx, pollEvery) != nil {
+			return
+		}
+	}
+}
