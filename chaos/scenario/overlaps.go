@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"healer/chaos/fault"
@@ -31,12 +32,30 @@ func (g *draw) overlap(s *Scenario) {
 	plots := overlapPlots()
 	p := plots[s.Seed%uint64(len(plots))]
 	p.make(g)
+	if s.Seed/2%2 == 0 {
+		g.holdWorkers()
+		p.about += ", while all apply workers are held back"
+	}
 	for range g.dice.IntN(3) {
 		g.hit(g.between(200*time.Millisecond, 6*time.Second), 0, fault.Fault{Kind: fault.ServerReload, Node: pick(g, string(Primary), g.node())})
 	}
 	s.Name, s.About = fmt.Sprintf("overlap-%d", s.Seed), p.about
 	s.Primary, s.ListHosts, s.Writers, s.Commit, s.DDLTriggers = true, true, primaryWriter, quorumCommit, true
 	s.Afterwards, g.workload = time.Second, Workload{None: true}
+}
+
+// holdWorkers cuts off the subscriptions to the first node, from before the other faults until the role can have moved. Only the agents
+// then confirm its commits.
+func (g *draw) holdWorkers() {
+	const lead = time.Second
+	hold := fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Node: g.nodes[0]}
+	g.events = slices.DeleteFunc(g.events, func(e Event) bool { return e.Fault.Link == hold.Link && e.Fault.Node == hold.Node })
+	for i, e := range g.events {
+		if e.After == "" {
+			g.events[i].At += lead
+		}
+	}
+	g.hit(lead/2, lead+4*time.Second, hold)
 }
 
 // outage draws a length in which the role can move.

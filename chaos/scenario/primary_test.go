@@ -46,7 +46,7 @@ func TestQuorumDraws(t *testing.T) {
 	}
 }
 
-// TestOverlapDraws: 22 seeds have every plot on both sizes, and in each scenario a fault begins during another,
+// TestOverlapDraws: 44 seeds have every plot on both sizes, with and without apply workers. In each scenario a fault begins during another,
 // also on a machine that makes no partitions.
 func TestOverlapDraws(t *testing.T) {
 	d := Drawing{MinNodes: 3, MaxNodes: 5, Majors: []int{0}, Primary: true, Overlaps: true, Able: func(f fault.Fault) error {
@@ -59,7 +59,7 @@ func TestOverlapDraws(t *testing.T) {
 	for seed := range uint64(500) {
 		s := d.Draw(seed)
 		seen[fmt.Sprint(s.Nodes, s.About)] = true
-		if want := min(int(seed)+1, 22); len(seen) != want {
+		if want := min(int(seed)+1, 44); len(seen) != want {
 			t.Fatalf("up to seed %d, these were drawn: %v", seed, seen)
 		}
 		timed := slices.DeleteFunc(s.Schedule, func(e Event) bool { return e.After != "" || e.For == 0 })
