@@ -23,7 +23,7 @@ type healerCluster struct {
 	*site
 
 	opts    options
-	quorum  bool
+	system  string
 	cluster *localcluster.Cluster
 	doors   map[string]*localpg.Proxy
 }
@@ -34,9 +34,7 @@ func (h *healerCluster) start(ctx context.Context) (err error) {
 		return err
 	}
 	settings := fmt.Sprintf("api: {token_file: %q}\n", file)
-	if h.quorum {
-		settings += quorumKey
-	}
+	settings += map[string]string{healerQuorum: quorumKey, healerPrimary: primaryKeys}[h.system]
 	h.cluster, err = localcluster.Start(ctx,
 		localpg.Options{Names: nodes(), Major: h.opts.major, Links: true, Durable: true, Schema: schema()},
 		localcluster.Options{

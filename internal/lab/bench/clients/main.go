@@ -21,11 +21,11 @@ import (
 )
 
 type options struct {
-	runs, major   int
-	systems       []string
-	cases         []scenario
-	program, json string
-	docs, speed   bool
+	runs, major         int
+	systems             []string
+	cases               []scenario
+	program, json       string
+	docs, speed, stalls bool
 }
 
 // The systems that are measured.
@@ -34,17 +34,24 @@ const (
 	patroniLowest  = "patroni-lowest"
 	patroniDefault = "patroni"
 	healerQuorum   = "healer-quorum"
+	// healerPrimary has one writer too, so its agents confirm commits.
+	healerPrimary = "healer-primary"
 	// patroniSync has the lowest timeouts too.
 	patroniSync = "patroni-sync"
 )
 
-// quorumKey is the line of the agents' file that healerQuorum adds.
-const quorumKey = "commit: quorum"
+// These are the lines that healerQuorum and healerPrimary add to the agents' file.
+const (
+	quorumKey   = "commit: quorum"
+	primaryKeys = quorumKey + "\nprofile: hands_off\nwriters: primary\nddl_triggers: true"
+)
 
-func isHealer(system string) bool { return system == healer || system == healerQuorum }
+func isHealer(system string) bool { return strings.HasPrefix(system, healer) }
 
 // waits reports whether the commits of a system wait for another node.
-func waits(system string) bool { return system == healerQuorum || system == patroniSync }
+func waits(system string) bool {
+	return system == healerQuorum || system == healerPrimary || system == patroniSync
+}
 
 // speedCase is the case in which nothing happens to the primary, and the commits of healerQuorum are timed.
 const speedCase = "speed"
@@ -84,6 +91,7 @@ type result struct {
 type results struct {
 	Failovers []result `json:"failovers"`
 	Speeds    []speed  `json:"speeds"`
+	Stalls    []stalls `json:"stalls"`
 }
 
 func main() { bench.Main(run) }
@@ -102,6 +110,12 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	if o.speed {
 		if all.Speeds, err = measureSpeeds(ctx, o, out); err != nil {
+			return err
+		}
+	}
+	if o.stalls {
+		all.Stalls, err = measureStalls(ctx, o, out)
+		if err != nil {
 			return err
 		}
 	}
@@ -160,9 +174,10 @@ func batches(o options) (out [][]trial) {
 
 func parse(args []string) (o options, err error) {
 	flags := flag.NewFlagSet("clients", flag.ContinueOnError)
-	all := []string{healer, patroniLowest, patroniDefault, healerQuorum, patroniSync}
+	all := []string{healer, patroniLowest, patroniDefault, healerPrimary, healerQuorum, patroniSync}
 	systems := flags.String("systems", strings.Join(all, ","), "what is measured, with commas")
-	cases := flags.String("cases", "kill,silent,far,switchover,"+speedCase, "what happens to the primary, with commas; "+speedCase+": nothing, and commits of "+healerQuorum+" are timed")
+	cases := flags.String("cases", "kill,silent,far,switchover,"+speedCase+","+stallsCase,
+		"what happens to the primary, with commas; in the last two nothing, and commits of "+healerQuorum+" and "+healerPrimary+" are timed")
 	flags.IntVar(&o.runs, "runs", 3, "how often each system is measured in each case; the median counts")
 	flags.IntVar(&o.major, "pg", 16, "PostgreSQL's major version; Debian 12's Patroni knows none after 16")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
@@ -175,6 +190,10 @@ func parse(args []string) (o options, err error) {
 	for name := range strings.SplitSeq(*cases, ",") {
 		if name == speedCase {
 			o.speed = slices.Contains(o.systems, healerQuorum)
+			continue
+		}
+		if name == stallsCase {
+			o.stalls = slices.Contains(o.systems, healerPrimary)
 			continue
 		}
 		i := slices.IndexFunc(scenarios(), func(s scenario) bool { return s.name == name })
@@ -194,7 +213,7 @@ func installed(o options) error {
 	if slices.ContainsFunc(o.systems, func(s string) bool { return !isHealer(s) }) {
 		programs = append(programs, "patroni", "etcd")
 	}
-	if o.speed {
+	if o.speed || o.stalls {
 		programs = append(programs, "cc")
 	}
 	errs := []error{localnet.Able()}

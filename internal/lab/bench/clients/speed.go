@@ -100,7 +100,7 @@ func (s speed) measure(ctx context.Context, o options, env []string) (runs []spe
 	// These are PostgreSQL's defaults, in place of the lab's.
 	conf := map[string]string{"wal_writer_delay": "200ms", "shared_buffers": "128MB", "max_wal_size": "1GB"}
 	servers := localpg.Options{Names: nodes(), Major: o.major, Durable: true, Schema: []string{eventTable}, Conf: conf, Env: env}
-	start := startQuorum
+	start := startQuorum(quorumKey)
 	switch s.System {
 	case physical:
 		start = startPhysical
@@ -176,16 +176,18 @@ func commitTime(ctx context.Context, primary *localpg.Server, clients, rows int,
 	return float64(spent.Load()) / float64(commits.Load()) / float64(time.Millisecond), err
 }
 
-// startQuorum starts a mesh whose agents manage the quorum.
-func startQuorum(ctx context.Context, o options, servers localpg.Options) (*localpg.Server, func() error, error) {
-	c, err := localcluster.Start(ctx, servers, localcluster.Options{Program: o.program, Settings: quorumKey, Enter: bench.AsService})
-	if err != nil {
-		return nil, nil, err
+// startQuorum returns the function that starts a mesh whose agents manage the quorum.
+func startQuorum(settings string) func(context.Context, options, localpg.Options) (*localpg.Server, func() error, error) {
+	return func(ctx context.Context, o options, servers localpg.Options) (*localpg.Server, func() error, error) {
+		c, err := localcluster.Start(ctx, servers, localcluster.Options{Program: o.program, Settings: settings, Enter: bench.AsService})
+		if err != nil {
+			return nil, nil, err
+		}
+		if err := bench.StartAgents(ctx, c); err != nil {
+			return nil, nil, errors.Join(err, c.Close())
+		}
+		return c.Mesh.Node(first), c.Close, nil
 	}
-	if err := bench.StartAgents(ctx, c); err != nil {
-		return nil, nil, errors.Join(err, c.Close())
-	}
-	return c.Mesh.Node(first), c.Close, nil
 }
 
 // startPhysical starts a primary whose commits wait for either of two physical standbys.

@@ -9,7 +9,7 @@ import (
 func title(system string) string {
 	return map[string]string{
 		healer: "Healer", patroniLowest: "Patroni, lowest timeouts", patroniDefault: "Patroni, defaults",
-		healerQuorum: "Healer", patroniSync: "Patroni", physical: "physical standbys", healerShared: "Healer, `wal_writer_delay = 1ms`",
+		healerPrimary: "Healer, `writers: primary`", healerQuorum: "Healer", patroniSync: "Patroni", physical: "physical standbys", healerShared: "Healer, `wal_writer_delay = 1ms`",
 	}[system]
 }
 
@@ -28,6 +28,9 @@ func tables(o options, all results) (out []table) {
 	}
 	if len(all.Speeds) > 0 {
 		out = append(out, table{"bench-commit", speedTable(all.Speeds)})
+	}
+	if len(all.Stalls) > 0 {
+		out = append(out, table{"bench-stalls", stallsTable(all.Stalls)})
 	}
 	return out
 }

@@ -108,7 +108,7 @@ func (t trial) run(ctx context.Context, o options) (r result, err error) {
 	}
 	defer s.net.Close()
 	s.net.Rule(s.fate)
-	var sys system = &healerCluster{site: s, opts: o, quorum: waits(t.system)}
+	var sys system = &healerCluster{site: s, opts: o, system: t.system}
 	if !isHealer(t.system) {
 		sys = &patroniCluster{site: s, major: o.major, lowest: t.system != patroniDefault, synchronous: waits(t.system)}
 	}
