@@ -100,7 +100,7 @@ func (r *roleDriver) fence(ctx context.Context, l primary.Link) error {
 	limit := o.cfg.Recovery.DrainTimeout
 	ctx, cancel := context.WithTimeout(ctx, limit+fenceWithin)
 	defer cancel()
-	if l.Subscription.Worker != topology.WorkerNone {
+	if l.Subscription.Worker != topology.WorkerNone && len(l.Subscription.Stores) == 0 { // a store has what the worker has received
 		if _, err := r.engine.Drain(ctx, l.Node, l.Subscription, limit); err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pglogrepl"
@@ -87,6 +88,8 @@ type confirmer struct {
 
 	mu      sync.Mutex
 	waiting chunk
+	// unanswered counts the requests for a keepalive since the last message.
+	unanswered atomic.Int64
 }
 
 func signal(c chan<- struct{}) {
@@ -103,6 +106,7 @@ func (c *confirmer) read(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		c.unanswered.Store(0)
 		if len(message) > 0 {
 			inBlock = MsgKind(message[0]) == msgStreamStart || inBlock && MsgKind(message[0]) != msgStreamStop
 		}
@@ -184,11 +188,17 @@ func (c *confirmer) store(ctx context.Context, sink Sink) error {
 	tick := time.NewTicker(keepaliveAfter)
 	defer tick.Stop()
 	for batch := (chunk{}); ; {
+		ask := false
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-c.due:
 		case <-tick.C:
+			ask = true
+			c.unanswered.Add(1)
+		}
+		if c.unanswered.Load() > int64(silenceTimeout/keepaliveAfter) {
+			return topology.Faultf(topology.Transient, "source_silent", "no message for %s", silenceTimeout)
 		}
 		for batch = c.take(batch); batch.next < len(batch.ends); batch.next++ {
 			if err := sink.Append(batch.message()); err != nil {
@@ -198,7 +208,7 @@ func (c *confirmer) store(ctx context.Context, sink Sink) error {
 		if err := sink.Flush(); err != nil {
 			return err
 		}
-		if err := sendStatus(c.conn, batch.passed, batch.passed, false); err != nil {
+		if err := sendStatus(c.conn, batch.passed, batch.passed, ask); err != nil {
 			return err
 		}
 	}
