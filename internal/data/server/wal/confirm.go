@@ -21,6 +21,9 @@ const (
 	confirmSilence = 10 * time.Second
 	// streamFrom is the size from which the server sends a transaction while it runs, so that little is left for its commit.
 	streamFrom = "2MB"
+	// A packet for each row would take most of a walsender's time. So a nearby server gets a window of nearBytes, and the reader lets
+	// the rows of a large transaction pile up behind it for blockPause.
+	nearBytes, blockPause = 64 << 10, 20 * time.Millisecond
 	// unstoredBytes is how far reading may get ahead of the Sink.
 	unstoredBytes = 4 * chunkBytes
 )
@@ -37,8 +40,9 @@ type Sink interface {
 
 // Confirm streams the source's own transactions from a slot into the sink, and reports them as flushed when they are. Unlike a
 // Stream, it is a synchronous standby if the server lists the connection's application_name. It returns an error when ctx or the
-// connection ends, and confirms nothing after that. Of the options it uses Node, Slot and Publications.
-func Confirm(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions, sink Sink) error {
+// connection ends, and confirms nothing after that. Of the options it uses Node, Slot and Publications. near says that a round trip
+// takes a millisecond at most.
+func Confirm(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions, near bool, sink Sink) error {
 	opts.silence, opts.confirms = confirmSilence, true
 	w := &walsender{opts: opts, conn: conn}
 	if err := w.prepare(ctx); err != nil {
@@ -46,6 +50,9 @@ func Confirm(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions, sink 
 	}
 	if err := w.stream(ctx, 0); err != nil {
 		return err
+	}
+	if near {
+		narrow(conn, nearBytes)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	context.AfterFunc(ctx, func() { _ = conn.Conn().SetDeadline(time.Now()) })
@@ -73,7 +80,7 @@ func Vouch(ctx context.Context, conn *pgconn.PgConn, standby string, lsn topolog
 		case *pgproto3.ErrorResponse:
 			return pgconn.ErrorResponseToPgError(msg)
 		case *pgproto3.CopyBothResponse, *pgproto3.CopyData:
-			awaitMore(ctx, conn, 1)
+			awaitMore(ctx, conn, 1, readPause)
 			err = sendStatus(conn, lsn, lsn, true)
 		}
 	}
@@ -114,7 +121,7 @@ func (c *confirmer) read(ctx context.Context) error {
 		sincePause += len(message)
 		if c.conn.Frontend().ReadBufferLen() == 0 {
 			if inBlock { // no commit comes before its end
-				awaitMore(ctx, c.conn, sincePause)
+				awaitMore(ctx, c.conn, sincePause, blockPause)
 			}
 			sincePause = 0
 		}

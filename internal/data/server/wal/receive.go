@@ -30,13 +30,15 @@ const narrowBytes = 32 << 10
 
 // Narrow shrinks the socket's receive buffer. While the stream is not being read, messages then accumulate in the server's
 // socket instead of crossing the network in one packet each. This limits the throughput to narrowBytes per round trip.
-func (s *Stream) Narrow() {
-	conn := s.conn.Conn()
+func (s *Stream) Narrow() { narrow(s.conn, narrowBytes) }
+
+func narrow(to *pgconn.PgConn, bytes int) {
+	conn := to.Conn()
 	if secured, ok := conn.(*tls.Conn); ok {
 		conn = secured.NetConn()
 	}
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		_ = tcp.SetReadBuffer(narrowBytes) // only an optimization
+		_ = tcp.SetReadBuffer(bytes) // only an optimization
 	}
 }
 
@@ -112,12 +114,12 @@ func (r *receiver) run(ctx context.Context) error {
 // awaitMore pauses after a small read, until more has arrived. The server writes one message at a time, and a system call for each
 // would dominate the cost. Pausing does not help with TLS, where a read returns one record, and so one message, however many have
 // arrived.
-func awaitMore(ctx context.Context, conn *pgconn.PgConn, taken int) {
+func awaitMore(ctx context.Context, conn *pgconn.PgConn, taken int, pause time.Duration) {
 	if _, secured := conn.Conn().(*tls.Conn); secured || taken == 0 || taken >= minRead {
 		return
 	}
 	select {
-	case <-time.After(readPause):
+	case <-time.After(pause):
 	case <-ctx.Done():
 	}
 }
@@ -129,7 +131,7 @@ func (r *receiver) beforeRead(ctx context.Context) error {
 			return err
 		}
 	}
-	awaitMore(ctx, r.from.conn, r.taken)
+	awaitMore(ctx, r.from.conn, r.taken, readPause)
 	r.taken = 0
 	r.noteMessage()
 	r.extendDeadline()
