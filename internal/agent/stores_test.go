@@ -49,8 +49,9 @@ func TestCommitsThatOnlyAgentsHaveSurviveThePrimary(t *testing.T) {
 		"INSERT INTO log VALUES (1), (1)",
 		fmt.Sprintf("BEGIN; "+many+"SAVEPOINT s; ", 1) + fmt.Sprintf(many+"ROLLBACK TO s; COMMIT", 20_000),
 		fmt.Sprintf("BEGIN; "+many+"ROLLBACK", 40_000),
-		"ALTER TABLE log ADD m int DEFAULT 5; CREATE TABLE paid AS SELECT 7 AS id; DELETE FROM orders WHERE id = 1",
-		"UPDATE paid SET id = id + 1; INSERT INTO log VALUES (2, 6)",
+		"ALTER TABLE log ADD m int DEFAULT 5; DELETE FROM orders WHERE id = 1",
+		"CREATE TABLE paid (id int GENERATED ALWAYS AS IDENTITY (START 7) PRIMARY KEY); INSERT INTO paid DEFAULT VALUES",
+		"UPDATE paid SET id = DEFAULT; INSERT INTO log VALUES (2, 6)",
 	} {
 		c.Must(<-c.commit("n1", sql))
 	}

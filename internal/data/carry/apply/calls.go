@@ -250,7 +250,7 @@ func (c *Calls) shape(ch *Change) *shape {
 	if ch.Table.shapes == nil {
 		ch.Table.shapes = map[string]*shape{}
 	}
-	if !ch.Table.Tab.Bulk.Possible || len(ch.Table.Key) == 0 || !ch.canRun() || len(c.program.shapes) == maxShapes {
+	if !ch.Table.Tab.Bulk.Possible || !ch.canRun() || len(c.program.shapes) == maxShapes {
 		ch.Table.shapes[id] = nil
 		return nil
 	}

@@ -104,6 +104,9 @@ func (c *Change) Shape(buf []byte) []byte {
 	if c.Moved {
 		buf = append(buf, '!')
 	}
+	if c.renumbers() {
+		buf = append(buf, '#')
+	}
 	if c.Kind == wal.MsgTruncate {
 		return append(buf, byte(c.step))
 	}
@@ -152,6 +155,9 @@ func (c *Change) Build(r Rule) *Statement {
 		}
 		return c.insert(r)
 	case wal.MsgUpdate:
+		if c.renumbers() {
+			return c.renumber(r)
+		}
 		return c.update(r)
 	case wal.MsgTruncate:
 		return c.truncate(r)
