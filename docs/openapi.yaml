@@ -1265,6 +1265,10 @@ components:
           type: string
         remedy:
           type: string
+        takeover:
+          description: "`takeover` estimates how long the other nodes would need to apply the commits that they have confirmed, if the primary were lost now; 0 if they are less than five seconds behind."
+          pattern: "^-?([0-9]+(\\.[0-9]+)?(ns|us|µs|ms|s|m|h))+$"
+          type: string
         term:
           description: "`term` grows whenever the role moves."
           minimum: 0
