@@ -302,11 +302,14 @@ func (c *Change) where(s *Statement) []string {
 	return out
 }
 
+// identityMark begins the text by which the error of an identityGuard is recognized.
+const identityMark = "identity column "
+
 // identityGuard makes the statement fail, by an invalid cast, if the origin changed a GENERATED ALWAYS identity column. No
 // UPDATE can reproduce that change.
 func identityGuard(name, value string) string {
 	col := "t." + schema.QuoteIdent(name)
 	return "CASE WHEN " + col + " IS NOT DISTINCT FROM " + value +
-		" THEN true ELSE (" + db.QuoteLiteral("identity column "+name+" was changed from ") +
+		" THEN true ELSE (" + db.QuoteLiteral(identityMark+name+" was changed from ") +
 		" || " + col + "::text)::boolean END"
 }
