@@ -162,7 +162,7 @@ linters:
         term:
           list-mode: strict
           files: ["${config-path}/internal/primary/term/*.go", "!$test"]
-          allow: [fmt, strconv, strings, healer/topology]
+          allow: [fmt, hash/crc32, strconv, strings, healer/topology]
         quorum:
           list-mode: strict
           files: ["${config-path}/internal/primary/quorum/*.go", "!$test"]
@@ -174,11 +174,19 @@ linters:
         ladder:
           list-mode: strict
           files: ["${config-path}/internal/primary/ladder/*.go", "!$test"]
-          allow: [cmp, errors, fmt, slices, strings, time, healer/topology, healer/planner, healer/internal/primary/term$]
+          allow: [cmp, errors, fmt, slices, strings, time, healer/topology, healer/planner, healer/internal/primary/quorum$, healer/internal/primary/term$]
         access:
           list-mode: strict
           files: ["${config-path}/internal/data/server/access/*.go", "!$test"]
-          allow: [$gostd, healer/postgres, healer/topology, healer/internal/primary/term$, github.com/jackc/pgx/v5]
+          allow:
+            - $gostd
+            - healer/postgres
+            - healer/topology
+            - healer/internal/concurrent/parallel$
+            - healer/internal/data/server/wal$
+            - healer/internal/primary/quorum$
+            - healer/internal/primary/term$
+            - github.com/jackc/pgx/v5
         primary:
           list-mode: strict
           files: ["${config-path}/internal/primary/*.go", "!$test"]

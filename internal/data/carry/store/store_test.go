@@ -243,7 +243,9 @@ func TestStoreIsPrivateAndLimited(t *testing.T) {
 func FuzzRead(f *testing.F) {
 	var seed segment
 	for _, m := range [][]byte{
-		message(kindStreamStart, uint32(5), true), message(kindInsert|streamed, uint32(6), uint32(7)), {kindStreamStop}, message(kindStreamAbort, uint32(5), uint32(6)),
+		message(kindStreamStart, uint32(5), true), message(kindInsert|streamed, uint32(6), uint32(7)),
+		{kindStreamStop},
+		message(kindStreamAbort, uint32(5), uint32(6)),
 		message(kindBegin, make([]byte, 20)), message(kindCommit, make([]byte, 25)), message(kindStreamCommit, uint32(5), make([]byte, 25)),
 	} {
 		seed.add(m[0], m[1:])
