@@ -147,7 +147,8 @@ const takeoverLong = time.Minute
 func assessPrimary(s Status) []Reason {
 	p := s.Primary
 	if p != nil && time.Duration(p.Takeover) >= takeoverLong {
-		return []Reason{degraded("takeover_slow", "if %s were lost, clients would wait about %s while the other nodes apply its commits (takeover_slow)", p.Node, time.Duration(p.Takeover))}
+		return []Reason{degraded("takeover_slow", "if %s were lost, clients would wait while the other nodes apply its commits of the last %s (takeover_slow); "+
+			"end what holds up their apply workers, or reduce the writes", p.Node, time.Duration(p.Takeover))}
 	}
 	if p == nil || p.Vacant == 0 {
 		return nil
