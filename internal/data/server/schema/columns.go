@@ -4,7 +4,7 @@ import (
 	"healer/internal/data/server/db"
 )
 
-// columnsQuery selects the system column ctid first, so that a table without columns has a row too.
+// columnsQuery selects the system column ctid of a table that has no other, so that it has a row too.
 func columnsQuery() string {
 	return `
 SELECT c.relkind = 'p', a.attname, pg_catalog.format_type(a.atttypid, -1),
@@ -23,10 +23,13 @@ SELECT c.relkind = 'p', a.attname, pg_catalog.format_type(a.atttypid, -1),
          AND b.typnamespace = 'pg_catalog'::regnamespace AND b.typtype = 'b'),
        a.attnotnull AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint nn
          WHERE nn.conrelid = c.oid AND nn.contype = 'n' AND NOT nn.convalidated AND a.attnum = ANY (nn.conkey) OFFSET 0),
-       (SELECT NOT co.collisdeterministic FROM pg_catalog.pg_collation co WHERE co.oid = a.attcollation)
+       (SELECT NOT co.collisdeterministic FROM pg_catalog.pg_collation co WHERE co.oid = a.attcollation),
+       a.attnum > 0
 FROM pg_catalog.pg_class c
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum >= -1 AND NOT a.attisdropped
+  AND (a.attnum > 0 OR NOT EXISTS (SELECT FROM pg_catalog.pg_attribute u
+    WHERE u.attrelid = a.attrelid AND u.attnum > 0 AND NOT u.attisdropped OFFSET 0))
 JOIN pg_catalog.pg_type ty ON ty.oid = a.atttypid
 LEFT JOIN (pg_catalog.pg_opclass oc
   JOIN pg_catalog.pg_am am ON am.oid = oc.opcmethod AND am.amname = 'btree'
@@ -42,7 +45,7 @@ ORDER BY a.attnum`
 }
 
 func (t *Table) parseColumns(rows db.Rows) error {
-	for i, r := range rows {
+	for _, r := range rows {
 		t.Partitioned, t.HasReplicaIdentity = db.IsTrue(r[0]), db.IsTrue(r[5])
 		c := Column{
 			Name: string(r[1]), Type: string(r[2]), Generated: db.IsTrue(r[3]), GeneratedAlways: db.IsTrue(r[4]),
@@ -52,7 +55,7 @@ func (t *Table) parseColumns(rows db.Rows) error {
 		if err := db.Numbers(r[9:], &c.Altered, &t.Created, &t.Named); err != nil {
 			return err
 		}
-		if i > 0 {
+		if db.IsTrue(r[15]) {
 			t.Columns = append(t.Columns, c)
 		}
 	}
