@@ -155,9 +155,6 @@ func (c *Change) Build(r Rule) *Statement {
 		}
 		return c.insert(r)
 	case wal.MsgUpdate:
-		if c.renumbers() {
-			return c.renumber(r)
-		}
 		return c.update(r)
 	case wal.MsgTruncate:
 		return c.truncate(r)
@@ -236,56 +233,84 @@ func (c *Change) insert(r Rule) *Statement {
 	return s
 }
 
-// update sets every column that was sent. Key columns are set only if they may have
-// changed, and identity columns never: PostgreSQL refuses that.
+// update sets every column that was sent. Key columns are set only if they may have changed. Under the policy Stop, it raises an error
+// if it finds no row.
 func (c *Change) update(r Rule) *Statement {
 	s := &Statement{}
-	var sets, guards []string
+	values, numbered := c.newValues(s)
+	update := c.set(values)
+	if update == "" && !numbered {
+		return s
+	}
+	where := s.target(c, r)
+	s.sql = update + " WHERE " + where
+	with := "WITH done AS (" + s.sql + " RETURNING 1)"
+	if numbered {
+		with = c.orRenumber(update, where, values)
+		s.sql = with + " SELECT FROM done"
+	}
+	if r.resolution == conflict.Stop {
+		s.sql = with + " SELECT CASE WHEN count(*) = 0 THEN (" +
+			db.QuoteLiteral(stopMark+absentMark+" ") + " || count(*)::text)::boolean END FROM done"
+	}
+	return s
+}
+
+// newValues returns an expression for each column that an UPDATE may change, and whether one of them is GENERATED ALWAYS AS IDENTITY.
+func (c *Change) newValues(s *Statement) (values map[string]string, numbered bool) {
+	values = map[string]string{}
 	for i, col := range c.Table.Columns {
-		if !c.writes(i) || (!c.Table.Whole && c.Table.IsKey(i) && (!c.Moved || col.GeneratedAlways)) {
-			continue
-		}
-		if col.GeneratedAlways {
-			guards = append(guards, identityGuard(col.Name, s.param(false, i)))
+		sameKey := !c.Table.Whole && c.Table.IsKey(i) && (!c.Moved || col.GeneratedAlways && !c.renumbers())
+		if !c.writes(i) || sameKey {
 			continue
 		}
 		value := s.param(false, i)
-		if c.adds(i) {
+		switch {
+		case col.GeneratedAlways:
+			value += "::" + col.Type
+			numbered = true
+		case c.adds(i):
 			value = "t." + schema.QuoteIdent(col.Name) + " OPERATOR(pg_catalog.+) (" + value + "::" + col.Type +
 				" OPERATOR(pg_catalog.-) " + s.param(true, i) + "::" + col.Type + ")"
 		}
-		sets = append(sets, schema.QuoteIdent(col.Name)+" = "+value)
+		values[col.Name] = value
+	}
+	return values, numbered
+}
+
+// set renders an UPDATE up to its WHERE clause; empty if the table has no column that it could set.
+func (c *Change) set(values map[string]string) string {
+	var sets []string
+	for _, col := range c.Table.Columns {
+		if value, written := values[col.Name]; written && !col.GeneratedAlways {
+			sets = append(sets, schema.QuoteIdent(col.Name)+" = "+value)
+		}
 	}
 	if len(sets) == 0 {
 		// There is no column to set, but the row must still get the origin's commit timestamp, against which
 		// later writes are compared.
 		name, ok := c.Table.Tab.Writable()
 		if !ok {
-			return s
+			return ""
 		}
 		sets = append(sets, schema.QuoteIdent(name)+" = t."+schema.QuoteIdent(name))
 	}
-	s.guard("UPDATE "+c.Table.Tab.Only()+" AS t SET "+strings.Join(sets, ", "), c, r, guards)
-	return s
+	return "UPDATE " + c.Table.Tab.Only() + " AS t SET " + strings.Join(sets, ", ")
 }
 
 func (c *Change) delete(r Rule) *Statement {
 	s := &Statement{}
-	s.guard("DELETE FROM "+c.Table.Tab.Only()+" AS t", c, r, nil)
+	s.sql = "DELETE FROM " + c.Table.Tab.Only() + " AS t WHERE " + s.target(c, r)
 	return s
 }
 
-// guard adds the WHERE clause to an UPDATE or DELETE. Under the policy Stop, an UPDATE that finds no row raises an error.
-func (s *Statement) guard(sql string, c *Change, r Rule, guards []string) {
-	key := strings.Join(append(c.where(s), guards...), " AND ")
-	s.sql = sql + " WHERE " + key
+// target renders the condition of an UPDATE or DELETE.
+func (s *Statement) target(c *Change, r Rule) string {
+	where := c.where(s)
 	if !c.Table.Whole { // without a key, a row that another node has changed no longer matches anyway
-		s.sql += conditions(" AND ", s.over(c.Kind, r))
+		where = append(where, s.over(c.Kind, r))
 	}
-	if r.resolution == conflict.Stop && c.Kind == wal.MsgUpdate {
-		s.sql = "WITH done AS (" + s.sql + " RETURNING 1) SELECT CASE WHEN count(*) = 0 THEN (" +
-			db.QuoteLiteral(stopMark+absentMark+" ") + " || count(*)::text)::boolean END FROM done"
-	}
+	return strings.Join(where, " AND ")
 }
 
 // where renders the search for the row by its key, taken from the old row if there is
@@ -305,8 +330,8 @@ func (c *Change) where(s *Statement) []string {
 // identityMark begins the text by which the error of an identityGuard is recognized.
 const identityMark = "identity column "
 
-// identityGuard makes the statement fail, by an invalid cast, if the origin changed a GENERATED ALWAYS identity column. No
-// UPDATE can reproduce that change.
+// identityGuard makes an INSERT fail, by an invalid cast, if the row that it would overwrite has another value in a GENERATED ALWAYS
+// identity column. No UPDATE can set that.
 func identityGuard(name, value string) string {
 	col := "t." + schema.QuoteIdent(name)
 	return "CASE WHEN " + col + " IS NOT DISTINCT FROM " + value +

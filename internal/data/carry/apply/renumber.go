@@ -2,6 +2,7 @@ package apply
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strings"
 
@@ -16,22 +17,27 @@ func (c *Change) renumbers() bool {
 	})
 }
 
-// renumber deletes the row and inserts it again, because only an INSERT can give such a column a value.
-func (c *Change) renumber(r Rule) *Statement {
-	s := &Statement{}
-	var names, values []string
-	for _, name := range c.Table.Tab.Stored() {
-		value := "gone." + schema.QuoteIdent(name)
-		if i := slices.IndexFunc(c.Table.Columns, func(sent schema.Column) bool { return sent.Name == name }); i >= 0 && c.writes(i) {
-			value = s.param(false, i)
+// orRenumber completes the UPDATE of a row whose GENERATED ALWAYS identity columns may have changed. Only an INSERT can give such a column
+// a value, so then the row is deleted and inserted again. values has an expression for each column that the change writes. The result is
+// a WITH clause, whose query "done" has a row if the change took effect.
+func (c *Change) orRenumber(update, where string, values map[string]string) string {
+	var names, row, same []string
+	for _, col := range c.Table.Columns {
+		if value, written := values[col.Name]; written && col.GeneratedAlways {
+			same = append(same, "t."+schema.QuoteIdent(col.Name)+" IS NOT DISTINCT FROM "+value)
 		}
-		names, values = append(names, schema.QuoteIdent(name)), append(values, value)
 	}
-	where := c.where(s)
-	if !c.Table.Whole {
-		where = append(where, s.over(c.Kind, r))
+	for _, name := range c.Table.Tab.Stored() {
+		names = append(names, schema.QuoteIdent(name))
+		row = append(row, cmp.Or(values[name], "t."+schema.QuoteIdent(name)))
 	}
-	s.sql = "WITH gone AS (DELETE FROM " + c.Table.Tab.Only() + " AS t WHERE " + strings.Join(where, " AND ") + " RETURNING t.*) INSERT INTO " +
-		c.Table.Tab.SQL() + " (" + strings.Join(names, ", ") + ") OVERRIDING SYSTEM VALUE SELECT " + strings.Join(values, ", ") + " FROM gone"
-	return s
+	kept := "SELECT WHERE false"
+	if update != "" {
+		unchanged := "(" + strings.Join(same, " AND ") + ")"
+		kept = update + " WHERE " + where + " AND " + unchanged + " RETURNING 1"
+		where += " AND NOT " + unchanged
+	}
+	return "WITH kept AS (" + kept + "), gone AS (DELETE FROM " + c.Table.Tab.Only() + " AS t WHERE " + where + " RETURNING t.*), " +
+		"added AS (INSERT INTO " + c.Table.Tab.SQL() + " (" + strings.Join(names, ", ") + ") OVERRIDING SYSTEM VALUE SELECT " +
+		strings.Join(row, ", ") + " FROM gone AS t RETURNING 1), done AS (SELECT FROM kept UNION ALL SELECT FROM added)"
 }

@@ -119,6 +119,8 @@ func everyGap(major int) []string {
 		`update generated_stored set v = 5 where id = 1`,
 		`insert into identity_always (v) values ('a'), ('b'), ('c')`,
 		`begin; update identity_always set v = 'bb' where v = 'b'; delete from identity_always where v = 'c'; commit`,
+		`update identity_always set no = default, v = 'aa' where v = 'a'`,
+		`update identity_always set id = default where v = 'bb'`,
 		`insert into serials (v) values ('a'), ('b')`,
 		`insert into parted values (1, 'eu', 'a'), (2, 'us', 'b'), (3, 'us', 'c')`,
 		`begin; update parted set region = 'us' where id = 1; update parted set v = 'bb' where id = 2; delete from parted where id = 3; commit`,
