@@ -68,6 +68,11 @@ type Config struct {
 	Logs Logs
 	// Ballots are, too; may be nil.
 	Ballots Ballots
+	// Providers are exchanged when a member joins, and now and then afterwards; may be nil.
+	Providers interface {
+		Providers() map[string]string
+		AdoptProviders(map[string]string)
+	}
 
 	// Transport replaces UDP and TCP on this member's address; for tests.
 	Transport memberlist.NodeAwareTransport

@@ -54,6 +54,9 @@ func (d delegate) receive(b []byte, limit int) {
 	if d.g.cfg.Ballots != nil && m.Ballot != nil {
 		d.g.cfg.Ballots.Hear(m.From, m.Ballot)
 	}
+	if d.g.cfg.Providers != nil && len(m.Providers) > 0 {
+		d.g.cfg.Providers.AdoptProviders(m.Providers)
+	}
 	if m.Bye {
 		d.g.roster.setLeft(m.From)
 	}
@@ -69,6 +72,9 @@ func (d delegate) LocalState(bool) []byte {
 	m := message{From: d.g.cfg.Self, ID: d.g.roster.self.ID, Evidence: d.g.in.State(), Logs: d.g.cfg.allLogs(time.Now()), Stream: true}
 	if d.g.cfg.Control != nil {
 		m.Control = d.g.cfg.Control.Entries()
+	}
+	if d.g.cfg.Providers != nil {
+		m.Providers = d.g.cfg.Providers.Providers()
 	}
 	b, err := encode(m)
 	if err != nil {

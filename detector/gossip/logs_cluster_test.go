@@ -84,3 +84,41 @@ func TestEndOfALogOutlivesItsAgent(t *testing.T) {
 	_, l3 := start("n3")
 	l3.await(t, "n1", 0x100)
 }
+
+// proofs has fixed providers, and passes on those that it hears.
+type proofs struct {
+	own   map[string]string
+	heard chan map[string]string
+}
+
+func (p proofs) Providers() map[string]string { return p.own }
+
+func (p proofs) AdoptProviders(theirs map[string]string) {
+	select {
+	case p.heard <- theirs:
+	default:
+	}
+}
+
+func TestJoiningAgentGetsTheProviders(t *testing.T) {
+	members := []gossip.Member{{Name: "n1", Addr: freeAddr(t)}, {Name: "n2", Addr: freeAddr(t)}}
+	agents := []proofs{{own: map[string]string{"n2/7/sub": "n1"}}, {heard: make(chan map[string]string, 1)}}
+	for i, p := range agents {
+		g, err := gossip.New(gossip.Config{Self: members[i].Name, Cluster: "test", Members: members, Providers: p, Log: discard()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := g.Start(t.Context(), &recorder{}); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = g.Stop(t.Context(), nil) })
+	}
+	select {
+	case got := <-agents[1].heard:
+		if !maps.Equal(got, agents[0].own) {
+			t.Errorf("n2 has received %v", got)
+		}
+	case <-time.After(20 * time.Second):
+		t.Error("n2 has received no providers")
+	}
+}

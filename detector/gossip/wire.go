@@ -33,6 +33,8 @@ type message struct {
 	Control []control.Entry `json:"control,omitempty"`
 	// Logs are ends of nodes' logs: the sender's own, or all that it has.
 	Logs []logEnd `json:"logs,omitempty"`
+	// Providers is sent only with the whole state.
+	Providers map[string]string `json:"providers,omitempty"`
 	// Ballot is the sender's part in the election of the primary.
 	Ballot json.RawMessage `json:"ballot,omitempty"`
 	// Stream is set in a message that is no datagram. Deaf asks for such messages: the sender gets no datagrams.

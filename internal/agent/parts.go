@@ -131,7 +131,8 @@ func (a *Agent) openDetector(ctx context.Context, _ Options) error {
 		Self: a.node, Cluster: a.cfg.Cluster, Members: peers, Build: a.version, ProbeInterval: d.Gossip.ProbeInterval,
 		Bind: a.listenAddrs.gossip.Bind, Reached: a.listenAddrs.gossip.Reached,
 		ProbeTimeout: d.Gossip.ProbeTimeout, GossipInterval: d.Gossip.Interval,
-		KeyFile: a.cfg.Gossip.Keys, OnConflict: a.onConflict, Control: a.control, Logs: a.memory.ends, Ballots: a.role.member, Log: a.log,
+		KeyFile: a.cfg.Gossip.Keys, OnConflict: a.onConflict, Control: a.control, Logs: a.memory.ends, Ballots: a.role.member,
+		Providers: a.engine, Log: a.log,
 	})
 	if err != nil {
 		return err

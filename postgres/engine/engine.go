@@ -96,6 +96,10 @@ func (e *Engine) Close() { e.providers.close() }
 // Providers returns the proved provider of each subscription, for New after a restart.
 func (e *Engine) Providers() map[string]string { return e.providers.export() }
 
+// AdoptProviders adds another agent's Providers to this one's. An agent without its memory cannot prove the provider of a
+// subscription whose apply worker keeps failing.
+func (e *Engine) AdoptProviders(proved map[string]string) { e.providers.adopt(recalled(proved)) }
+
 // Nodes returns the configured nodes' names in order.
 func (e *Engine) Nodes() []string { return slices.Clone(e.names) }
 

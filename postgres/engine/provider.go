@@ -86,6 +86,18 @@ func (p *providers) export() map[string]string {
 	return remembered(p.known)
 }
 
+// adopt takes the proofs that this agent lacks.
+func (p *providers) adopt(proved map[string]links.Memory) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for k, m := range proved {
+		node, _, _ := strings.Cut(k, "/")
+		if m.System != 0 && p.known[k].System == 0 && p.servers[node] != nil && p.servers[m.Provider] != nil {
+			p.known[k] = m
+		}
+	}
+}
+
 // learn records a node's subscriptions, and starts a background scan if one is due. It waits briefly for the providers of new
 // subscriptions that are still unknown.
 func (p *providers) learn(ctx context.Context, node string, subs []Subscription, fences []topology.Fence) {
