@@ -1,6 +1,7 @@
 package check
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"healer/chaos/history"
+	"healer/events"
 	"healer/topology"
 )
 
@@ -22,7 +24,7 @@ func progress(f *facts) (found []string) {
 				different[lsn] = true
 			}
 		}
-		if len(different) > 1 && !f.excused(from) && f.comparable() {
+		if len(different) > 1 && !f.excused(from) && !f.skippedTail(from) && f.comparable() {
 			var parts []string
 			for _, n := range slices.Sorted(maps.Keys(at)) {
 				parts = append(parts, fmt.Sprintf("%s is at %s", n, at[n]))
@@ -31,6 +33,14 @@ func progress(f *facts) (found []string) {
 		}
 	}
 	return found
+}
+
+// skippedTail reports whether the node has rejoined as a deposed primary. That moves the nodes that had fenced it to the end of its WAL,
+// and leaves the others at its last transaction.
+func (f *facts) skippedTail(node string) bool {
+	return !f.lost(node) && slices.ContainsFunc(f.Events, func(e events.Event) bool {
+		return e.Subject == node && bytes.Contains(e.Data, []byte("the deposed primary "+node+" had not sent"))
+	})
 }
 
 // leaks: nothing of a recovery is left except the fences of the nodes that are lost.
