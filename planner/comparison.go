@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/primary/term"
 	"healer/topology"
 )
 
@@ -123,6 +124,8 @@ func whyProgressDiffers(with []topology.NodeState, lost []string) string {
 			case !reads:
 			case sub.Enabled && slices.Contains(lost, origin):
 				return fmt.Sprintf("%s is not fenced off from %s yet", n.Name, origin)
+			case sub.Enabled && term.Exposed(topology.Observation{Nodes: with}, n.Name, origin):
+				return fmt.Sprintf("%s may receive what %s committed after its term as the primary, until %[2]s has rejoined", n.Name, origin)
 			case !sub.Enabled:
 				at = append(at, sub.Progress)
 			}

@@ -117,6 +117,8 @@ type Policy struct {
 	RebuildAfter time.Duration
 	// HealLinks lets agents heal stopped links; else that is left to an operator.
 	HealLinks bool
+	// OneWriter is set if clients may write only on the primary. What a deposed primary has committed after its term is then not replayed.
+	OneWriter bool
 	// Only limits a recovery to the part that an operator asked for; zero for all of it.
 	Only Part
 }

@@ -28,6 +28,9 @@ func makeRecovery(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan
 	if refusal != nil {
 		return p, refusal
 	}
+	if pol.OneWriter {
+		withoutTails(all, t.Node, obs)
+	}
 	lost := slices.Contains(t.Lost, t.Node)
 	origin, _ := obs.Node(t.Node)
 	out := checkExcluded(origin, nodes, obs, t.Memory)
@@ -41,7 +44,7 @@ func makeRecovery(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan
 		}
 	}
 	slices.Sort(p.Absent)
-	p.Fenced = !slices.ContainsFunc(all, func(s survivor) bool { return !s.fenced })
+	p.Fenced = !slices.ContainsFunc(all, func(s survivor) bool { return !s.fenced || s.tail })
 	for _, s := range all {
 		p.Survivors = append(p.Survivors, s.Name)
 		// Use the highest applied LSN. A confirmed LSN need not be the end of a transaction, so no replay could reach it.

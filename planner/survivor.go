@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/primary/term"
 	"healer/topology"
 )
 
@@ -14,6 +15,8 @@ type survivor struct {
 	// fenced is set if the subscription to the lost node is disabled, the server has a record that Healer did so (the fence
 	// mark), and its apply worker has exited, so that progress cannot change.
 	fenced bool
+	// tail is set if the step fence has yet to put its progress back to the end of a deposed primary's term.
+	tail bool
 	// mark is the server's record of an unverified recovery (the gap mark); nil when there is none.
 	mark *topology.GapMark
 	// holds is the LSN up to which this node has all transactions of the lost node. known is false if that cannot be
@@ -79,6 +82,17 @@ func survivors(t Trigger, nodes []topology.NodeState) ([]survivor, *Refusal) {
 	}
 	slices.SortFunc(out, func(a, b survivor) int { return strings.Compare(a.Name, b.Name) })
 	return out, nil
+}
+
+// withoutTails gives each survivor the progress that it will have after the step fence; see term.HasTail.
+func withoutTails(all []survivor, origin string, obs topology.Observation) {
+	for i := range all {
+		s := &all[i]
+		if end, has := term.HasTail(obs.Nodes, s.NodeState, origin); has {
+			s.tail = true
+			s.sub.Progress, s.holds = end, end
+		}
+	}
 }
 
 // checkReadable refuses if a server's subscriptions cannot be read, because it would appear to have none.

@@ -41,6 +41,8 @@ type NodeState struct {
 	FlushesOften bool   `json:"-"`
 	// Receivers has the process id of each walsender through which an agent confirms the node's commits, by its application_name.
 	Receivers map[string]uint32 `json:"-"`
+	// Terms has the marks that name the latest primary.
+	Terms []string `json:"-"`
 
 	Subscriptions []Subscription `json:"subscriptions"`
 	Slots         []Slot         `json:"slots"`

@@ -81,6 +81,7 @@ func (ord *orders) policy() planner.Policy {
 		Witnesses: len(ord.cfg.Witnesses), Rows: ord.cfg.Recovery.Fallback == config.CarryRows,
 		Readmit: ord.cfg.Recovery.Readmit == config.ReadmitByAgents, HealLinks: ord.cfg.HealsLinks(),
 		Rebuild: ord.cfg.Recovery.Rebuild == config.ReadmitByAgents, RebuildAfter: ord.cfg.Recovery.RebuildAfter,
+		OneWriter: ord.cfg.Writers == config.WritersPrimary,
 	}
 	if ord.adviceOnly() {
 		p.Mode, p.Capped = planner.ModeAdvise, adviceOnlyText

@@ -206,6 +206,7 @@ func (r *run) recovery() *recovery.Run {
 		o.Compare = r.job.Rows.Compare
 	} else {
 		o.Rows = r.job.Policy().Rows
+		o.OneWriter = r.job.Policy().OneWriter
 	}
 	return recovery.New(r.Engine, r.gaps(), r.waiter, o)
 }

@@ -165,6 +165,7 @@ func (e *Engine) observe(ctx context.Context, node string) (topology.NodeState, 
 	n.Fences, n.Gaps = marksOf(s.Database(), c)
 	n.Bars, n.Owed = bars(s.Database(), c.Marks), pendingComparisons(s.Database(), c.Marks)
 	n.Proven, n.Duplicates = proven(s.Database(), node, c.Marks), duplicatesAmong(s.Database(), c.Marks)
+	n.Terms = term.RecordsAmong(s.Database(), c.Marks)
 	e.providers.learn(ctx, node, c.Subscriptions, n.Fences)
 	n.Subscriptions = e.exported(t, node, s.Database(), c.Subscriptions, c.Marks)
 	e.recordFeeds(node, n.Subscriptions)

@@ -49,7 +49,7 @@ nothing to do and 2 when there is something.`),
 		return f.run(cmd, func(m *cluster) error { return m.known("failed", *failed) }, func(m *cluster) error {
 			obs := m.observe(cmd.Context())
 			t := m.trigger(cmd.Context(), obs, *failed)
-			pol := planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(m.Config.Detection.Quorum), Rows: m.Config.Recovery.Fallback == config.CarryRows}
+			pol := m.policy(order{})
 			p, refusal, err := workflow.Plan(cmd.Context(), m.Engine, t, obs, pol)
 			if err != nil {
 				return err

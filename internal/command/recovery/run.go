@@ -183,7 +183,7 @@ func (m *cluster) prepare(ctx context.Context, o order) (*ran, error) {
 func (m *cluster) policy(o order) planner.Policy {
 	return planner.Policy{
 		Mode: planner.ModeAuto, Quorum: planner.Quorum(m.Config.Detection.Quorum), Only: o.part,
-		Rows: o.rows || m.Config.Recovery.Fallback == config.CarryRows,
+		Rows: o.rows || m.Config.Recovery.Fallback == config.CarryRows, OneWriter: m.Config.Writers == config.WritersPrimary,
 	}
 }
 

@@ -27,3 +27,13 @@ func ParseRecord(database, name string) (Record, bool) {
 	number, err := strconv.ParseUint(digits, 10, 64)
 	return Record{Number: number, Node: node}, ok && err == nil
 }
+
+// RecordsAmong returns those of the marks that are Records of the database.
+func RecordsAmong(database string, marks []string) (records []string) {
+	for _, name := range marks {
+		if _, is := ParseRecord(database, name); is {
+			records = append(records, name)
+		}
+	}
+	return records
+}

@@ -53,3 +53,31 @@ func TestRecord(t *testing.T) {
 		t.Errorf("the record of another database is read as %+v", got)
 	}
 }
+
+func TestHasTail(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(successor *topology.NodeState)
+		end    topology.LSN
+		has    bool
+	}{
+		"the successor has served":       {func(*topology.NodeState) {}, 50, true},
+		"it has not served":              {func(s *topology.NodeState) { s.Terms = nil }, 0, false},
+		"the old primary has gone on":    {func(s *topology.NodeState) { s.Terms = append(s.Terms, "healer:term:app:n1:2") }, 0, false},
+		"the node was read":              {func(s *topology.NodeState) { s.Owed = s.Owed[:1] }, 0, false},
+		"the primary has handed over":    {func(s *topology.NodeState) { s.Owed = s.Owed[1:] }, 0, false},
+		"a part has spread":              {func(s *topology.NodeState) { s.Subscriptions[0].Progress = 60 }, 60, true},
+		"a replay of all of it is begun": {func(s *topology.NodeState) { s.Gaps = []topology.GapMark{{Origin: "n1", To: 70}} }, 70, false},
+	} {
+		nodes := []topology.NodeState{
+			{Name: "n2", Database: "app", Terms: []string{"healer:term:app:n1:1"}, Subscriptions: []topology.Subscription{{Provider: "n1", Progress: 70}}},
+			{
+				Name: "n3", Database: "app", Terms: []string{"healer:term:app:n3:2"}, Subscriptions: []topology.Subscription{{Provider: "n1", Progress: 50}},
+				Owed: []topology.Owed{{Node: "n1", Rows: term.Deposed{End: 50}.Rows()}, {Node: "n2", Rows: term.Behind{Predecessor: "n1"}.Rows()}},
+			},
+		}
+		c.change(&nodes[1])
+		if end, has := term.HasTail(nodes, nodes[0], "n1"); end != c.end || has != c.has {
+			t.Errorf("%s: the term ends at %d (%t), want %d (%t)", name, end, has, c.end, c.has)
+		}
+	}
+}

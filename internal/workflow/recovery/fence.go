@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/primary/term"
 	"healer/internal/workflow/step"
 	"healer/planner"
 	"healer/topology"
@@ -24,7 +25,8 @@ func (r *Run) checkFence(ctx context.Context, p planner.Plan, s planner.Step) (b
 		return false, "", err
 	}
 	fence, marked := n.FenceOf(p.Node)
-	if !marked || sub.Enabled || sub.Worker != "none" {
+	_, tail := term.HasTail(r.Observation().Nodes, n, p.Node)
+	if !marked || sub.Enabled || sub.Worker != "none" || tail && r.options.OneWriter {
 		r.toFence.Store(s.Node, sub)
 		return false, "", nil
 	}
@@ -32,7 +34,7 @@ func (r *Run) checkFence(ctx context.Context, p planner.Plan, s planner.Step) (b
 }
 
 // applyFence disables and marks the subscription that checkFence has just found.
-func (r *Run) applyFence(ctx context.Context, _ planner.Plan, s planner.Step) (executor.Result, error) {
+func (r *Run) applyFence(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
 	found, _ := r.toFence.LoadAndDelete(s.Node)
 	sub, checked := found.(topology.Subscription)
 	if !checked {
@@ -48,9 +50,13 @@ func (r *Run) applyFence(ctx context.Context, _ planner.Plan, s planner.Step) (e
 	if err != nil {
 		return executor.Result{}, err
 	}
+	withdrawn, err := r.withdrawTail(ctx, p, s.Node)
+	if err != nil {
+		return executor.Result{}, err
+	}
 	return executor.Result{
-		Evidence: fmt.Sprintf("worker %s after %s; subscription %s disabled, marked %q",
-			worker, drained.Round(time.Millisecond), sub.Name, fence.Mark),
+		Evidence: fmt.Sprintf("worker %s after %s; subscription %s disabled, marked %q%s",
+			worker, drained.Round(time.Millisecond), sub.Name, fence.Mark, withdrawn),
 		Figures: map[string]int64{"drain_ms": drained.Milliseconds()},
 	}, nil
 }

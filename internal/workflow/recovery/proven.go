@@ -7,7 +7,6 @@ import (
 
 	"healer/internal/data/carry/apply"
 	"healer/planner"
-	"healer/postgres"
 	"healer/topology"
 )
 
@@ -20,25 +19,20 @@ func (r *Run) checkProgressCommitted(ctx context.Context, p planner.Plan, node s
 	if err != nil || !r.progressInDoubt(p, node) {
 		return err
 	}
-	conn, err := r.Session(ctx, node)
-	if err != nil {
+	var proven bool
+	err = r.underOrigin(ctx, state, sub, func(s *apply.Session) (err error) {
+		proven, err = s.Proven(ctx)
+		sub.Progress = s.Progress()
 		return err
-	}
-	session, err := apply.NewSession(ctx, conn, r.Repair.Target(state, p.Node, sub, r.Conflicts))
-	if err != nil {
-		_ = conn.Close(context.WithoutCancel(ctx))
-		return postgres.Wrap(node, err)
-	}
-	defer func() { _ = session.Close(context.WithoutCancel(ctx)) }()
-	ok, err := session.Proven(ctx)
-	if err != nil || ok {
-		return postgres.Wrap(node, err)
+	})
+	if err != nil || proven {
+		return err
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: node,
 		Hint: "start the node from which the gap was carried: it has the transaction",
 		Err: fmt.Errorf("a recovery of %s broke off on %s, and no other survivor has transaction %s: it is not known whether it was committed",
-			p.Node, node, session.Progress()),
+			p.Node, node, sub.Progress),
 	}
 }
 

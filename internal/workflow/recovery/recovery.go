@@ -41,6 +41,8 @@ type Options struct {
 	DrainLimit time.Duration
 	// Rows allows closing a gap by copying rows if the source's WAL turns out not to have the transactions.
 	Rows bool
+	// OneWriter is planner.Policy.OneWriter.
+	OneWriter bool
 	// Compare runs the comparison that copies those rows; nil means rowsync.Run.
 	Compare Comparer
 }

@@ -52,7 +52,7 @@ func (r *Run) applyVerify(ctx context.Context, p planner.Plan, _ planner.Step) (
 	}
 	_, _ = r.waiter.ForgetRemoved() // they have been compared
 	evidence := fmt.Sprintf("every survivor is at %s; %d touched rows compared on %d nodes, %d differed, %d repaired",
-		p.Watermark, report.Rows, len(p.Survivors), report.Differing, report.Repaired)
+		p.Watermark, report.Rows, len(r.trusted(p.Survivors)), report.Differing, report.Repaired)
 	if report.Postponed > 0 {
 		evidence += fmt.Sprintf("; %d still differ until %s is back, because a column's conversion is waiting for it", report.Postponed, p.Node)
 	}
@@ -117,14 +117,15 @@ type compared struct {
 }
 
 func (r *Run) compareOnce(ctx context.Context, p planner.Plan, touched []*keyset.Touched, w *wait.Wait) (rowsync.Outcome, error) {
-	resolution, err := r.Resolution(ctx, p.Survivors)
-	if err != nil {
+	nodes := r.trusted(p.Survivors)
+	resolution, err := r.Resolution(ctx, nodes)
+	if err != nil || len(nodes) < min(2, len(p.Survivors)) {
 		return rowsync.Outcome{}, err
 	}
 	received := func(ctx context.Context) (map[string][]topology.TableName, error) {
-		return r.Received(ctx, p.Node, p.Survivors...)
+		return r.Received(ctx, p.Node, nodes...)
 	}
-	res, err := rowsync.Run(ctx, r.Group(p.Survivors...), rowsync.Gap(touched, received, r.FencedOff(p.Survivors)), rowsync.Mode{
+	res, err := rowsync.Run(ctx, r.Group(nodes...), rowsync.Gap(touched, received, r.FencedOff(p.Survivors)), rowsync.Mode{
 		Permit: r.Repair, Conflicts: resolution, Options: rowsync.Options{
 			Repair: true, Repairing: step.MarkUnsent(r.engine, p),
 			// Rows may block an apply worker even after the gap has been replayed.

@@ -214,8 +214,25 @@ func (t *tailAttempt) open(ctx context.Context) (err error) {
 	}
 	t.source, _ = obs.Node(source)
 	t.sub, _ = t.source.From(node)
-	t.log, err = t.openLog(ctx, source, t.sub)
+	reader := t.withWholeTail()
+	sub, _ := reader.From(node)
+	t.log, err = t.openLog(ctx, reader.Name, sub)
 	return err
+}
+
+// withWholeTail returns the reader through whose slot the tail is decoded. With one writer, a reader's slot may be past a part of the
+// tail that a recovery has withdrawn from it.
+func (t *tailAttempt) withWholeTail() topology.NodeState {
+	deposed, _ := t.Observation().Node(t.plan.Node)
+	best := t.source
+	for _, n := range t.readers {
+		its, there := deposed.Slot(topology.SlotMesh, n.Name, "")
+		least, _ := deposed.Slot(topology.SlotMesh, best.Name, "")
+		if t.Terms.OneWriter && there && least.Confirmed > max(its.Confirmed, t.sub.Progress) {
+			best = n
+		}
+	}
+	return best
 }
 
 // openLog gives access to the WAL that a reader's subscription reads. The caller must close the Log's session.
