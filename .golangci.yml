@@ -162,7 +162,7 @@ linters:
         term:
           list-mode: strict
           files: ["${config-path}/internal/primary/term/*.go", "!$test"]
-          allow: [fmt, hash/crc32, strconv, strings, healer/topology]
+          allow: [fmt, hash/crc32, slices, strconv, strings, healer/topology]
         quorum:
           list-mode: strict
           files: ["${config-path}/internal/primary/quorum/*.go", "!$test"]

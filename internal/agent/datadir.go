@@ -93,7 +93,11 @@ func (d *dataDir) sub(name string) (string, error) {
 	return p, nil
 }
 
-func (d *dataDir) close() { _ = d.lock.Close() }
+// close unlocks first, because a child process shares the lock between its fork and its exec.
+func (d *dataDir) close() {
+	_ = syscall.Flock(int(d.lock.Fd()), syscall.LOCK_UN)
+	_ = d.lock.Close()
+}
 
 func dirFault(code, hint string, err error) error {
 	return &topology.Fault{Class: topology.Permanent, Code: code, Hint: hint, Err: err}

@@ -327,6 +327,8 @@ func (b *Box) closeFiles() error {
 	for _, s := range b.segs {
 		errs = append(errs, s.file.Close())
 	}
+	// A child process shares the lock between its fork and its exec, so closing the file may not release it.
+	errs = append(errs, syscall.Flock(int(b.lock.Fd()), syscall.LOCK_UN))
 	return errors.Join(append(errs, b.lock.Close())...)
 }
 
