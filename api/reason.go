@@ -2,7 +2,9 @@ package api
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 )
 
 // Reason is why a cluster is not healthy.
@@ -35,11 +37,11 @@ func explain(s Status, checks ...func(Status) []Reason) []Reason {
 }
 
 func critical(cause, format string, args ...any) Reason {
-	return Reason{State: Critical, Cause: cause, Text: fmt.Sprintf(format, args...)}
+	return Reason{State: Critical, Cause: cause, Text: oneLine(fmt.Sprintf(format, args...))}
 }
 
 func degraded(cause, format string, args ...any) Reason {
-	return Reason{State: Degraded, Cause: cause, Text: fmt.Sprintf(format, args...)}
+	return Reason{State: Degraded, Cause: cause, Text: oneLine(fmt.Sprintf(format, args...))}
 }
 
 func (r Reason) criticalIf(yes bool) Reason {
@@ -50,8 +52,24 @@ func (r Reason) criticalIf(yes bool) Reason {
 }
 
 func (r Reason) remedy(text string) Reason {
-	r.Remedy = text
+	r.Remedy = escapeNames(text)
 	return r
+}
+
+// oneLine keeps a name with a line break from passing for a line of the status.
+func oneLine(text string) string { return strings.NewReplacer("\n\t", " ", "\n", `\n`).Replace(text) }
+
+// escapeNames does the same for a remedy, which may be SQL of several lines. PostgreSQL reads the escaped names.
+func escapeNames(sql string) string {
+	if !strings.Contains(sql, "\n") {
+		return sql
+	}
+	return regexp.MustCompile(`'[^']*'|(?:"[^"]{0,63}")+`).ReplaceAllStringFunc(sql, func(quoted string) string {
+		if quoted[0] != '"' || !strings.Contains(quoted, "\n") {
+			return quoted
+		}
+		return "U&" + strings.NewReplacer(`\`, `\\`, "\n", `\000A`).Replace(quoted)
+	})
 }
 
 // absence is the cause of all that goes with the loss of a node, until it is taken back.

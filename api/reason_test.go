@@ -2,9 +2,11 @@ package api_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"healer/api"
+	"healer/topology"
 )
 
 func TestNoMajorityIsCritical(t *testing.T) {
@@ -54,5 +56,15 @@ func TestALostNodeIsOneCause(t *testing.T) {
 	if len(reasons) != 5 || slices.ContainsFunc(reasons, func(r api.Reason) bool { return r.Cause != reasons[0].Cause }) ||
 		!slices.ContainsFunc(reasons, func(r api.Reason) bool { return r.Remedy != "" }) {
 		t.Errorf("%+v", reasons)
+	}
+}
+
+func TestANameMakesNoLineOfItsOwn(t *testing.T) {
+	t.Parallel()
+	s := healthy()
+	s.Nodes[0].Findings = []topology.Finding{{Code: "table_unpublished", Detail: "public.a\nb is not published", Remedy: "SELECT '\"\n\"';\nDROP TABLE \"a\nb\""}}
+	got := api.Explain(s)[0]
+	if !strings.Contains(got.Text, `public.a\nb`) || got.Remedy != "SELECT '\"\n\"';\n"+`DROP TABLE U&"a\000Ab"` {
+		t.Errorf("%q, %q", got.Text, got.Remedy)
 	}
 }
