@@ -108,7 +108,10 @@ func (e *Engine) Join(ctx context.Context, node string, l Link, from topology.LS
 				return err
 			}
 		}
-		return postgres.DDL(ctx, tx, create)
+		if t.plugged() != nil {
+			return postgres.DDL(ctx, tx, create)
+		}
+		return secretDDL(ctx, tx, create)
 	})
 	if err != nil {
 		return 0, err
@@ -167,4 +170,15 @@ func (e *Engine) Disable(ctx context.Context, node string, id uint32) error {
 		return err
 	}
 	return e.awaitStop(ctx, s, t, id)
+}
+
+// secretDDL runs a command that contains a password, without showing its text in pg_stat_activity or pg_stat_statements. With
+// pg_stat_statements.track = all that takes the privilege to set track_utility.
+func secretDDL(ctx context.Context, tx postgres.Tx, sql string) error {
+	_, err := tx.Exec(ctx, `SELECT set_config('healer.command', $1, true), (SELECT set_config(name, 'off', true) FROM pg_settings
+		WHERE name = 'pg_stat_statements.track_utility' AND has_parameter_privilege(name, 'SET'))`, sql)
+	if err != nil {
+		return err
+	}
+	return postgres.DDL(ctx, tx, "DO $$BEGIN EXECUTE pg_catalog.current_setting('healer.command'); END$$")
 }

@@ -93,6 +93,9 @@ func chosenGrants(c *config.Config, role string) (out []grants.Statement) {
 	if len(c.Nodes) == 1 && !slices.Contains(out, subscribing(role)) {
 		out = append(out, subscribing(role))
 	}
+	if slices.Contains(out, subscribing(role)) {
+		out = append(out, ifAllowed("To keep the passwords of subscriptions out of pg_stat_statements", "SET ON PARAMETER pg_stat_statements.track_utility", role))
+	}
 	if c.Schema.Triggers || c.Cluster == "" {
 		out = append(out, grants.Statement{Why: "The event triggers that replicate schema changes. They rest until agents with ddl_triggers switch them on", SQL: journal.Script(role)})
 	}

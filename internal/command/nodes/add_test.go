@@ -118,8 +118,10 @@ func TestAddGrowsASingleServer(t *testing.T) {
 func TestAddForOneWriter(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
-	l := newLabAs(t, localpg.Options{Major: 17, Schema: []string{schema}}, " password=hush")
+	statistics := map[string]string{"shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "all"}
+	l := newLabAs(t, localpg.Options{Major: 17, Schema: []string{schema}, Conf: statistics}, " password=hush")
 	l.unlink()
+	l.Exec("n1", "CREATE EXTENSION pg_stat_statements; SELECT pg_stat_statements_reset()")
 	programs, err := localpg.Find(17)
 	l.Must(err, os.WriteFile(l.file, []byte(l.text()+"writers: primary\n"), 0o600))
 	l.Exec("n1", `ALTER TABLE loose REPLICA IDENTITY FULL; CREATE SEQUENCE invoice; SELECT setval('invoice', 500);
@@ -127,6 +129,9 @@ func TestAddForOneWriter(t *testing.T) {
 	l.ok(new(struct{}), "add", "n2", "--yes", "--pg-bin", programs.BinDir, "--dsn", fmt.Sprint("host=127.0.0.1 port=", l.Mesh.Node("n2").Port()))
 	if l.Text("n2", "SELECT concat(max(setting)) FROM pg_file_settings WHERE name = 'default_transaction_read_only'") != "on" {
 		t.Error("the new node takes writes")
+	}
+	if shown := l.Text("n1", "SELECT concat(max(query)) FROM pg_stat_statements WHERE query ~ 'hu[s]h'"); shown != "" {
+		t.Errorf("pg_stat_statements has the password: %s", shown)
 	}
 	for _, n := range []string{"n1", "n2"} {
 		if got := l.Text(n, `SELECT concat_ws(' ', nextval('rank_id_seq'), nextval('rank_id_seq'), nextval('invoice'))`); got != "4 5 501" {
