@@ -2,9 +2,11 @@ package health
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"time"
 
+	"healer/config"
 	"healer/topology"
 )
 
@@ -101,7 +103,21 @@ func Examine(f Facts) []Finding {
 	slices.SortStableFunc(out, func(a, b Finding) int {
 		return cmp.Or(slices.Index(names, a.Node)-slices.Index(names, b.Node), a.Severity.rank()-b.Severity.rank())
 	})
+	if f.Config.Writers == config.WritersPrimary {
+		makeWritable(out)
+	}
 	return out
+}
+
+// makeWritable lets remedies that are SQL run on a read-only node.
+func makeWritable(found []Finding) {
+	writes := regexp.MustCompile(`(?m)(^|; )(GRANT|REVOKE|CREATE|DROP|ALTER (ROLE|DATABASE|TABLE|SEQUENCE|PUBLICATION|SUBSCRIPTION|COLLATION)) `)
+	statement := regexp.MustCompile(`^[A-Z]{4,} `)
+	for i, x := range found {
+		if statement.MatchString(x.Remedy) && writes.MatchString(x.Remedy) {
+			found[i].Remedy = "SET default_transaction_read_only = off;\n" + x.Remedy
+		}
+	}
 }
 
 // ByNode returns the findings of each node, as the status shows them.

@@ -53,6 +53,8 @@ func Statements(role string) []Statement {
 	r, l := schema.QuoteIdent(role), db.QuoteLiteral(role)
 	return []Statement{
 		{"What follows is for this node alone", "SET healer.record_ddl = off"},
+		{"It has to work on a node that is read-only for clients", "SET default_transaction_read_only = off; SET transaction_read_only = off"},
+		{"It must not wait for other nodes", "SET synchronous_commit = local"},
 		{"The role, without a password: give it one, or another way to log in, for pg_hba.conf", do(
 			"IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = " + l + ") THEN CREATE ROLE " + r + "; END IF;")},
 		{"To stream from slots, to make, copy and drop them", replicates(r)},
