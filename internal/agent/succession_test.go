@@ -128,13 +128,22 @@ func TestOnlyThePrimaryTakesWrites(t *testing.T) {
 	c.allWritable()
 }
 
-func TestUninstallLeavesAllWritable(t *testing.T) {
+func TestUninstallLeavesClientsOnThePrimary(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := oneWriter(t, localpg.Options{})
-	c.stopAll()
+	c.handOver("n1", "n2")
+	c.writesOn("n2", 0)
+	c.selects("SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'healer:owed:%'", "0")
+	c.Must(c.stop("n1"), c.stop("n3"), c.stop("n2"))
 	c.uninstall("--yes")
-	c.allWritable()
+	c.Eventually("only n2 is writable", func() error {
+		if got := c.readOnly("n1") + c.readOnly("n2") + c.readOnly("n3"); got != "onoffon" {
+			return errors.New("default_transaction_read_only is " + got)
+		}
+		return nil
+	})
+	c.writesOn("n2", 2)
 	if left := c.ours(); strings.Contains(left, "healer") {
 		t.Errorf("left: %s", left)
 	}

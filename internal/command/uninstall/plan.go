@@ -88,6 +88,7 @@ func (m *observed) plan(ctx context.Context, w *work, force bool) error {
 	if err := m.planJournal(ctx, w); err != nil {
 		return err
 	}
+	m.keepOneWriter(w)
 	order := []string{kindFence, kindHold, kindSetting, kindSchema, kindSlot, kindPublication, kindMark}
 	slices.SortStableFunc(w.Removed, func(a, b thing) int { return slices.Index(order, a.Kind) - slices.Index(order, b.Kind) })
 	return refusals(no)

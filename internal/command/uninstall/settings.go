@@ -2,8 +2,10 @@ package uninstall
 
 import (
 	"context"
+	"slices"
 
 	"healer/internal/data/server/access"
+	"healer/internal/primary/term"
 )
 
 const standbyNames = "synchronous_standby_names"
@@ -30,4 +32,22 @@ func (m *observed) resetSetting(ctx context.Context, t thing) error {
 		return access.ResetStandbyNames(ctx, s, access.PlainReload(s))
 	}
 	return access.Release(ctx, s)
+}
+
+// keepOneWriter leaves all nodes but the last primary read-only. Clients that list all hosts would otherwise write on the first, whose
+// sequences nobody advances any more.
+func (m *observed) keepOneWriter(w *work) {
+	latest := term.Latest(m.seen)
+	if len(latest) != 1 || slices.Contains(w.Unread, latest[0]) {
+		return
+	}
+	w.Removed = slices.DeleteFunc(w.Removed, func(t thing) bool {
+		if t.Kind != kindSetting || t.Name == standbyNames || t.Node == latest[0] {
+			return false
+		}
+		t.Why = "clients go on writing on " + latest[0] + " alone. Before they write here, advance the sequences"
+		t.ByHand = "ALTER SYSTEM RESET " + t.Name + "; SELECT pg_reload_conf();"
+		w.Left = append(w.Left, t)
+		return true
+	})
 }

@@ -1,8 +1,11 @@
 package term
 
 import (
+	"slices"
 	"strconv"
 	"strings"
+
+	"healer/topology"
 )
 
 // Record is the mark that names the latest primary. A new primary stores it on the servers before it serves, so that its
@@ -36,4 +39,20 @@ func RecordsAmong(database string, marks []string) (records []string) {
 		}
 	}
 	return records
+}
+
+// Latest returns the nodes in the Records with the highest number.
+func Latest(obs topology.Observation) (nodes []string) {
+	var number uint64
+	for _, n := range obs.Nodes {
+		for _, name := range n.Terms {
+			switch r, _ := ParseRecord(n.Database, name); {
+			case r.Number > number:
+				number, nodes = r.Number, []string{r.Node}
+			case r.Number == number && !slices.Contains(nodes, r.Node):
+				nodes = append(nodes, r.Node)
+			}
+		}
+	}
+	return nodes
 }

@@ -38,17 +38,8 @@ func Exposed(obs topology.Observation, node, deposed string) bool {
 // succeeded reports whether the servers name only other nodes as the latest primary. A Deposed mark alone may be from a successor
 // that never served.
 func succeeded(obs topology.Observation, node string) bool {
-	var own, others uint64
-	for _, n := range obs.Nodes {
-		for _, name := range n.Terms {
-			if r, _ := ParseRecord(n.Database, name); r.Node == node {
-				own = max(own, r.Number)
-			} else {
-				others = max(others, r.Number)
-			}
-		}
-	}
-	return others > own
+	latest := Latest(obs)
+	return len(latest) > 0 && !slices.Contains(latest, node)
 }
 
 // Overwritten reports whether all rows of the node are going to be compared with a primary's, which win.
