@@ -139,7 +139,7 @@ linters:
         planner:
           list-mode: strict
           files: ["${config-path}/planner/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/events, healer/internal/primary/term, healer/internal/primary/quorum]
+          allow: [$gostd, healer/topology, healer/events, healer/internal/primary/term, healer/internal/primary/quorum, healer/internal/health/walbudget]
           deny: # time as a value is allowed: forbidigo keeps the clock out
             - {pkg: context, desc: a decision has nobody to wait for}
             - {pkg: os, desc: a decision does no I/O}
@@ -183,6 +183,7 @@ linters:
             - healer/postgres
             - healer/topology
             - healer/internal/concurrent/parallel$
+            - healer/internal/data/server/db$
             - healer/internal/data/server/wal$
             - healer/internal/primary/quorum$
             - healer/internal/primary/term$

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"healer/internal/health/walbudget"
 	"healer/topology"
 )
 
@@ -27,19 +28,12 @@ type Disk struct {
 	FreeBytes, MaxWALBytes int64
 }
 
-// minSlotLimit is the lowest limit. If the disk is full for another reason, dropping a slot that retains so
-// little would not help.
-const minSlotLimit = 64 << 20
-
-// limit returns how much WAL a slot may retain; 0 means no limit. A fifth of the disk space available to the slot is kept free.
-// WAL is removed only at the next checkpoint, and a busy server may write two more checkpoints' worth, so the reserve is at
-// least three times max_wal_size, but no more than half of the space.
+// limit returns how much WAL a slot may retain; 0 means no limit.
 func (l GuardLimits) limit(s topology.Slot) int64 {
 	if l.MaxBytes > 0 || l.Disk == (Disk{}) {
 		return l.MaxBytes
 	}
-	room := l.Disk.FreeBytes + s.RetainedBytes
-	return max(room-max(room/5, min(3*l.Disk.MaxWALBytes, room/2)), minSlotLimit)
+	return walbudget.Of(l.Disk.FreeBytes, s.RetainedBytes, l.Disk.MaxWALBytes)
 }
 
 // Absence describes the nodes that are lost.

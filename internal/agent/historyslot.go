@@ -18,10 +18,16 @@ type historySlotStore struct {
 	node    string
 	view    *view
 	table   *schedule.Table
+	disk    *walDisk
 }
 
+// Trail passes the room on the disk off as max_slot_wal_keep_size, if it is less.
 func (s historySlotStore) Trail(ctx context.Context) (topology.Trail, error) {
-	return s.engine.Trail(ctx, s.node)
+	t, err := s.engine.Trail(ctx, s.node)
+	if budget := s.disk.reading().budget; budget > 0 && (t.KeepBytes < 0 || budget < t.KeepBytes) {
+		t.KeepBytes = budget
+	}
+	return t, err
 }
 
 // Troubled reports whether any node is down or needs healing. Refusals count too, because during a pause a node may be waiting
@@ -29,7 +35,11 @@ func (s historySlotStore) Trail(ctx context.Context) (topology.Trail, error) {
 func (s historySlotStore) Troubled() bool {
 	w := planner.World{Observation: s.view.observation()}
 	s.table.Inform(&w)
-	return len(w.Refused) > 0 || slices.ContainsFunc(w.Observation.Nodes, func(n topology.NodeState) bool {
+	return len(w.Refused) > 0 || troubled(w.Observation)
+}
+
+func troubled(obs topology.Observation) bool {
+	return slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool {
 		return !n.Reachable || n.InRecovery || len(n.Fences)+len(n.Gaps)+len(n.Owed)+len(n.Bars) > 0
 	})
 }

@@ -31,6 +31,7 @@ type keeperStore struct {
 	held string
 	// world returns the planner's input for the last observation.
 	world func() planner.World
+	disk  *walDisk
 }
 
 // nodeReading is the state of a node, and the time when it was read.
@@ -192,7 +193,11 @@ func (k keeperStore) Advance(ctx context.Context, slot string, to topology.LSN) 
 // needed limits how far a slot is advanced. It holds one slot back at the LSN where the continuous comparison would resume
 // after a restart.
 func (k keeperStore) needed(slot string, to topology.LSN) topology.LSN {
-	if at := k.unverified(); at != 0 && at < to && to-at < unverifiedLimit && slot == k.held {
+	limit := topology.LSN(unverifiedLimit)
+	if budget := k.disk.reading().budget; budget > 0 {
+		limit = min(limit, topology.LSN(budget)/2)
+	}
+	if at := k.unverified(); at != 0 && at < to && to-at < limit && slot == k.held {
 		return at
 	}
 	return to

@@ -26,12 +26,12 @@ func (l *localNode) startKeeper(ctx context.Context, unverified func() topology.
 	peers := l.peers()
 	store := keeperStore{
 		engine: l.engine, node: l.node, peers: peers, view: l.observer.view, ends: l.observer.memory.ends,
-		last: new(nodeReading), unverified: unverified, held: l.heldSlot(), world: l.observer.last,
+		last: new(nodeReading), unverified: unverified, held: l.heldSlot(), world: l.observer.last, disk: &l.observer.disk,
 	}
 	l.keeper, err = keeper.New(keeper.Options{
 		Node: l.node, Peers: peers, Store: store, Needed: store.needed,
 		Interval: l.cfg.Keeper.Interval, Limits: keeper.Limits{WarnBytes: l.cfg.Slots.WarnBytes},
-		Trail: historySlotStore{l.engine, l.servers, l.node, l.observer.view, l.observer.table}, Window: keeper.Window(l.cfg.History),
+		Trail: historySlotStore{l.engine, l.servers, l.node, l.observer.view, l.observer.table, &l.observer.disk}, Window: keeper.Window(l.cfg.History),
 		OnEvent: l.reporter.slotEvent, Log: l.log.With("component", "keeper"),
 	})
 	if err != nil {

@@ -98,7 +98,7 @@ func (src *statusSource) addOwn(s *api.Status) {
 	}
 	s.Gossip = gossipOf(src.gossip.Status(), time.Now())
 	s.Hooks = src.hooks.Status()
-	s.AgentFindings = append(src.checks.findings(), src.role.answer.Load().Findings...)
+	s.AgentFindings = slices.Concat(src.checks.findings(), src.observer.disk.reading().filling, src.role.answer.Load().Findings)
 	s.WALUnlimited = src.observer.disk.reading().unlimited
 	for _, c := range src.certificates {
 		s.Certificates = append(s.Certificates, c.status())

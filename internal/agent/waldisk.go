@@ -3,10 +3,12 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
 	"healer/internal/agent/disk"
+	"healer/internal/health/walbudget"
 	"healer/planner"
 	"healer/topology"
 )
@@ -16,13 +18,17 @@ const walSettingsEvery = 30 * time.Second
 
 // walSettingsSQL reads those settings. The directory is null if the role may not read data_directory.
 const walSettingsSQL = `SELECT jsonb_build_object('directory', (SELECT setting FROM pg_settings WHERE name = 'data_directory'),
-	'max_wal', pg_size_bytes(current_setting('max_wal_size')), 'limited', current_setting('max_slot_wal_keep_size') <> '-1')`
+	'max_wal', pg_size_bytes(current_setting('max_wal_size')), 'limited', current_setting('max_slot_wal_keep_size') <> '-1',
+	'oldest', (SELECT format('process %s of role %I', pid, usename) FROM pg_stat_activity
+		WHERE backend_xid IS NOT NULL AND xact_start < now() - interval '10 s' ORDER BY age(backend_xid) DESC LIMIT 1))`
 
 type walSettings struct {
 	Directory string `json:"directory"`
 	MaxWAL    int64  `json:"max_wal"`
 	// Limited is true if max_slot_wal_keep_size limits the WAL that slots retain.
 	Limited bool `json:"limited"`
+	// Oldest is the session of the oldest transaction that has written and stays open; empty if there is none.
+	Oldest string `json:"oldest"`
 }
 
 // walDisk tracks the free disk space for the WAL of the agent's own server. It is safe for concurrent use.
@@ -32,6 +38,10 @@ type walReading struct {
 	planner.Disk
 	// unlimited says why nothing limits the WAL that is retained for a lost node; empty if there is a limit.
 	unlimited string
+	// budget is how much WAL slots may retain; 0 if the disk is not known.
+	budget int64
+	// filling has a finding while the disk is in danger.
+	filling []topology.Finding
 }
 
 func (d *walDisk) reading() walReading {
@@ -50,12 +60,12 @@ func (o *observer) watchDisk(ctx context.Context) {
 	for {
 		newer := o.view.newer()
 		if own, _ := o.view.observation().Node(o.node); own.Reachable {
-			if own.Identity != readOf || time.Since(readAt) >= walSettingsEvery {
+			if own.Identity != readOf || time.Since(readAt) >= walSettingsEvery || len(o.disk.reading().filling) > 0 {
 				if now, err := o.readWALSettings(ctx); err == nil {
 					settings, readOf, readAt = now, own.Identity, time.Now()
 				}
 			}
-			o.disk.last.Store(settings.read(readOf))
+			o.disk.last.Store(settings.read(readOf, own))
 		}
 		select {
 		case <-ctx.Done():
@@ -73,19 +83,44 @@ func (o *observer) readWALSettings(ctx context.Context) (s walSettings, err erro
 }
 
 // read measures the free space. It returns nil if the server's settings have not been read yet.
-func (s walSettings) read(of topology.Identity) *walReading {
+func (s walSettings) read(of topology.Identity, own topology.NodeState) *walReading {
 	if !of.Known() {
 		return nil
 	}
-	free, err := int64(0), errors.New("its role may not read data_directory, which takes pg_read_all_settings")
+	free, err := disk.Space{}, errors.New("its role may not read data_directory, which takes pg_read_all_settings")
 	if s.Directory != "" {
 		free, err = disk.FreeForWAL(s.Directory, of.SystemID)
 	}
 	switch {
 	case err == nil:
-		return &walReading{Disk: planner.Disk{FreeBytes: free, MaxWALBytes: s.MaxWAL}}
+		return s.judge(free, own)
 	case s.Limited:
 		return &walReading{}
 	}
 	return &walReading{unlimited: err.Error()}
+}
+
+func (s walSettings) judge(space disk.Space, own topology.NodeState) *walReading {
+	var most topology.Slot
+	for _, slot := range own.Slots {
+		if slot.RetainedBytes > most.RetainedBytes {
+			most = slot
+		}
+	}
+	r := &walReading{Disk: planner.Disk{FreeBytes: space.Free, MaxWALBytes: s.MaxWAL}, budget: walbudget.Of(space.Free, most.RetainedBytes, s.MaxWAL)}
+	if !space.Filling(most.RetainedBytes, s.MaxWAL) {
+		return r
+	}
+	f := topology.Finding{
+		Code: "disk_filling", Detail: fmt.Sprintf("the disk with pg_wal of %s has only %d MiB left", own.Name, space.Free>>20),
+		Remedy: "make room on it: PostgreSQL stops when it is full",
+	}
+	if most.RetainedBytes > s.MaxWAL {
+		f.Detail += fmt.Sprintf(", and slot %s retains %d MiB", most.Name, most.RetainedBytes>>20)
+		if s.Oldest != "" {
+			f.Remedy = "end the open transaction of " + s.Oldest + ", for which every logical slot retains WAL, or " + f.Remedy
+		}
+	}
+	r.filling = []topology.Finding{f}
+	return r
 }

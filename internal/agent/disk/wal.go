@@ -8,26 +8,31 @@ import (
 	"syscall"
 )
 
-// FreeForWAL returns how many bytes are free for pg_wal in a server's data directory. It fails unless the directory on this
+// FreeForWAL returns the space for pg_wal in a server's data directory. It fails unless the directory on this
 // host belongs to a primary with the given system identifier, because a different server may use the same path.
-func FreeForWAL(dataDir string, systemID uint64) (int64, error) {
+func FreeForWAL(dataDir string, systemID uint64) (Space, error) {
 	found, err := systemOf(dataDir)
 	if err != nil {
-		return 0, err
+		return Space{}, err
 	}
 	if _, err := os.Stat(filepath.Join(dataDir, "standby.signal")); err == nil || found != systemID {
-		return 0, fmt.Errorf("%s on the agent's host belongs to another server", dataDir)
+		return Space{}, fmt.Errorf("%s on the agent's host belongs to another server", dataDir)
 	}
-	return Free(filepath.Join(dataDir, "pg_wal"))
+	return spaceOf(filepath.Join(dataDir, "pg_wal"))
 }
 
 // Free returns how many bytes are free on the file system of a directory.
 func Free(dir string) (int64, error) {
+	s, err := spaceOf(dir)
+	return s.Free, err
+}
+
+func spaceOf(dir string) (Space, error) {
 	var fs syscall.Statfs_t
 	if err := syscall.Statfs(dir, &fs); err != nil {
-		return 0, &os.PathError{Op: "statfs", Path: dir, Err: err}
+		return Space{}, &os.PathError{Op: "statfs", Path: dir, Err: err}
 	}
-	return int64(fs.Bavail * uint64(fs.Bsize)), nil //nolint:gosec // no disk has 8 EiB
+	return Space{Free: int64(fs.Bavail * uint64(fs.Bsize)), Total: int64(fs.Blocks * uint64(fs.Bsize))}, nil //nolint:gosec // no disk has 8 EiB
 }
 
 // systemOf reads the system identifier from the start of pg_control.

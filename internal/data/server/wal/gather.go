@@ -94,7 +94,7 @@ func (r *receiver) gather(ctx context.Context) error {
 			return errors.Join(r.deliver(ctx), w.stream(ctx, at))
 		default:
 			r.out.catalogXmin = now.catalogXmin
-			if err := r.fetch(ctx, now.end); err != nil {
+			if err := r.fetchAndRelease(ctx, at, now.end); err != nil {
 				return err
 			}
 			fetches, before, at = fetches+1, at, now.end
@@ -133,6 +133,18 @@ FROM pg_catalog.pg_replication_slots WHERE restart_lsn IS NOT NULL AND slot_name
 	restart, badRestart := topology.ParseLSN(string(slot[1]))
 	end, badEnd := topology.ParseLSN(string(slot[2]))
 	return slotState{slot[0], slot[3], restart, end}, errors.Join(badRestart, badEnd)
+}
+
+// fetchAndRelease is fetch, which leaves restart_lsn near its start; see advance. After a long one that would retain much WAL, and
+// look like a long transaction.
+func (r *receiver) fetchAndRelease(ctx context.Context, from, until topology.LSN) error {
+	if err := r.fetch(ctx, until); err != nil || until-from < heldBackBytes {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchLimit)
+	defer cancel()
+	release := "SELECT pg_catalog.pg_replication_slot_advance(slot_name, confirmed_flush_lsn) FROM pg_catalog.pg_replication_slots WHERE slot_name = "
+	return r.from.conn.Exec(ctx, release+db.QuoteLiteral(r.from.opts.Slot)).Close()
 }
 
 // fetch reads the transactions committed up to an LSN, and advances the slot to it.
