@@ -122,6 +122,9 @@ func (w *work) startJobs(ctx context.Context, o Options) error {
 	discarded := &discards{env: w.env, observer: j.observer, repairs: j.saved.repairs, acts: j.scheduler.acts.Load}
 	w.background.Go(func() { discarded.run(ctx) })
 	j.checks.start(ctx, w.env, w.dir.path)
+	if !w.witness {
+		w.background.Go(func() { j.checks.guardLocks(ctx, j.observer) })
+	}
 	return nil
 }
 

@@ -36,7 +36,7 @@ func Lock(ctx context.Context, s *postgres.Server, limit time.Duration) (unlock 
 // awaitLock polls, because a statement that waited would hold a snapshot for as long as the other run takes.
 func awaitLock(ctx context.Context, conn *pgconn.PgConn, node string, deadline time.Time) error {
 	for {
-		got, err := db.Query(ctx, conn, `SELECT 1 WHERE pg_try_advisory_lock(hashtextextended('healer takes this node back', 0))`)
+		got, err := db.Query(ctx, conn, `SELECT 1 WHERE pg_try_advisory_lock(`+db.MemberLock+`)`)
 		switch {
 		case err != nil:
 			return postgres.Wrap(node, err)

@@ -104,7 +104,7 @@ func (r *Run) Close(ctx context.Context) error { return r.locks.Release(ctx) }
 func (r *Run) lock(ctx context.Context) error {
 	for _, node := range slices.Sorted(slices.Values(r.Plan.Servers())) {
 		err := r.locks.Take(ctx, r.nodes, node, func(conn *pgconn.PgConn) error {
-			got, err := db.Query(ctx, conn, `SELECT pg_try_advisory_lock(hashtextextended('healer changes the schema', 0))`)
+			got, err := db.Query(ctx, conn, `SELECT pg_try_advisory_lock(`+db.SchemaLock+`)`)
 			if err == nil && !db.IsTrue(got[0][0]) {
 				return topology.Faultf(topology.Conflict, "lock_held", "another run changes the schema of %s", node)
 			}

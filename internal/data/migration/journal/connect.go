@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"healer/internal/concurrent/parallel"
+	"healer/internal/data/server/db"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -162,7 +163,7 @@ type call struct {
 func run(ctx context.Context, s *postgres.Server, calls []call) error {
 	for _, c := range calls {
 		err := s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
-			if _, err := tx.Exec(ctx, "SELECT pg_advisory_xact_lock(hashtextextended('healer connects the journal', 0))"); err != nil {
+			if _, err := tx.Exec(ctx, "SELECT pg_advisory_xact_lock("+db.JournalLock+")"); err != nil {
 				return err
 			}
 			_, err := tx.Exec(ctx, c.sql, c.args...)

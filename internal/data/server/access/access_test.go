@@ -17,6 +17,7 @@ import (
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres"
 	"healer/postgres/grants"
+	"healer/topology"
 )
 
 // lab is a server on which Healer has the role that healer grants makes.
@@ -207,4 +208,34 @@ func TestAdmission(t *testing.T) {
 	postgres.Hangup(last.PgConn())
 	l.admits(true, "")
 	super.admits(true, "")
+}
+
+func TestOnlyForeignLockHoldersAreEnded(t *testing.T) {
+	l := newLab(t)
+	holding := func(role string, key int64) *pgx.Conn {
+		conn := l.client(role)
+		_, err := conn.Exec(t.Context(), "SELECT pg_advisory_lock_shared($1)", key)
+		l.must(err)
+		return conn
+	}
+	key := topology.RecoveryLock("n2")
+	foreign, agent, innocent := holding("app", key), holding("healer", key), holding("app", key+1)
+	for _, end := range []bool{false, true} {
+		found, err := access.ForeignLockHolders(t.Context(), l.Server.Server, []string{"n1", "n2"}, end)
+		want := []access.LockHolder{{PID: int(foreign.PgConn().PID()), Role: "app", Ended: end}}
+		if err != nil || !slices.Equal(found, want) {
+			t.Fatalf("found %+v, want %+v: %v", found, want, err)
+		}
+	}
+	l.expect("another agent", agent, "off")
+	l.expect("the holder of another lock", innocent, "off")
+}
+
+func TestGrantsRunOnAReadOnlyServer(t *testing.T) {
+	l := newLab(t)
+	conn, err := pgx.Connect(t.Context(), l.pg.DSN()+" default_transaction_read_only=on")
+	l.must(err)
+	defer postgres.Hangup(conn.PgConn())
+	l.must(conn.PgConn().Exec(t.Context(), grants.Script("second")).Close())
+	l.expect("the new role", l.client("second"), "off")
 }

@@ -62,7 +62,7 @@ func openParty(ctx context.Context, peer bykey.Peer) (*party, error) {
 
 // lock takes an advisory lock that keeps out other Settlements until the connection is closed.
 func (p *party) lock(ctx context.Context, queue bool) error {
-	lock := topology.RecoveryLock("duplicate keys") // cannot be a node's lock: node names have no spaces
+	lock := topology.RecoveryLock(db.DuplicatesLock)
 	sql := `SELECT pg_try_advisory_lock($1)`
 	if queue {
 		sql = `SELECT pg_advisory_lock($1) IS NOT NULL FROM set_config('lock_timeout', '5s', true)`
