@@ -55,8 +55,12 @@ func strangers(peers []*server.PeerInfo, self string, members []string) []*serve
 	})
 }
 
+func (s *Server) asSystem() (*nats.Conn, error) {
+	return nats.Connect("", nats.InProcessServer(s), nats.Token(s.auth.system), nats.NoReconnect())
+}
+
 func (s *Server) removePeer(ctx context.Context, id string) error {
-	conn, err := nats.Connect("", nats.InProcessServer(s), nats.Token(s.auth.system), nats.NoReconnect())
+	conn, err := s.asSystem()
 	if err != nil {
 		return err
 	}

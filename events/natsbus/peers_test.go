@@ -2,6 +2,7 @@ package natsbus
 
 import (
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -93,4 +94,39 @@ func TestDamagedStoreIsSetAside(t *testing.T) {
 	if kept, err := fs.ReadFile(os.DirFS(dir+".damaged"), "jetstream"); err != nil || !strings.HasPrefix(string(kept), "no directory") {
 		t.Errorf("the damaged store was not kept: %q, %v", kept, err)
 	}
+}
+
+func TestSupersededStoreIsSetAside(t *testing.T) {
+	pgtest.Exhaustive(t)
+	m, err := newMesh(t.TempDir(), 3)
+	check(t, err)
+	t.Cleanup(func() { check(t, m.stopAll()) })
+	check(t, m.startAll())
+	cluster := m.opts[0].Cluster
+	b := ready(t, connect(t, busOptions(t, m, 0, cluster)))
+	until(t, "three servers have the stream", func() bool { return b.Status().Replicas == 3 })
+	publish(t, b, eventstest.Make(t, cluster, events.NodeFailed, ""))
+	drained(t, b)
+	closeNow(t, b)
+	check(t, m.stopAll())
+
+	for i := range 2 {
+		check(t, os.RemoveAll(m.opts[i].StoreDir))
+		check(t, m.start(i))
+	}
+	ready(t, connect(t, busOptions(t, m, 0, cluster)))
+	check(t, m.start(2))
+	b = connect(t, busOptions(t, m, 2, cluster))
+	until(t, "all servers follow the leader of one stream", func() bool {
+		groups := map[string]int{}
+		for _, s := range m.servers {
+			info, _ := s.now.Load().ns.Jsz(&server.JSzOptions{Accounts: true, Streams: true, RaftGroups: true})
+			if stream, has := streamIn(info, events.Stream(cluster)); has && stream.Cluster.Leader != "" {
+				groups[stream.RaftGroup]++
+			}
+		}
+		return slices.Equal(slices.Collect(maps.Values(groups)), []int{3})
+	})
+	publish(t, b, eventstest.Make(t, cluster, events.NodeFailed, "later"))
+	drained(t, b)
 }

@@ -29,9 +29,13 @@ func (s *Server) supervise(ctx context.Context, o ServerOptions) {
 			s.now.Load().stop()
 			return
 		case <-s.now.Load().broken:
+			orDiscard(o.Log).Error("NATS cannot store events: it is restarted when its directory can be written", "component", "nats-server", "dir", o.StoreDir)
 			s.restart(ctx, o)
 		case <-peers.C:
 			s.removeStrangers(ctx, o)
+			if s.superseded(ctx, o) {
+				s.beginAnew(ctx, o)
+			}
 		}
 	}
 }
@@ -39,7 +43,6 @@ func (s *Server) supervise(ctx context.Context, o ServerOptions) {
 // restart waits until the disk can be written. Until then the old server still passes on live events.
 func (s *Server) restart(ctx context.Context, o ServerOptions) {
 	log := orDiscard(o.Log).With("component", "nats-server", "dir", o.StoreDir)
-	log.Error("NATS cannot store events: it is restarted when its directory can be written")
 	for {
 		select {
 		case <-ctx.Done():
