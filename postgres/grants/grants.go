@@ -114,6 +114,12 @@ BEGIN
 END $healer$`
 }
 
+// meshPublicationsSQL selects the names of the mesh's publications. A server does not know what its peers subscribe to, so it goes by
+// its own subscriptions. If these name none of its publications, each node has names of its own, and any may be the mesh's.
+const meshPublicationsSQL = `WITH named AS (SELECT pubname FROM pg_catalog.pg_publication JOIN pg_catalog.pg_subscription ON pubname = ANY (subpublications)
+  JOIN pg_catalog.pg_database d ON d.oid = subdbid AND d.datname = pg_catalog.current_database())
+ SELECT pubname FROM pg_catalog.pg_publication WHERE pubname IN (TABLE named) OR pubname IN ('healer', 'healer_inserts') OR NOT EXISTS (TABLE named)`
+
 // owners grants the owners of the subscriptions, publications and replicated tables to the role. It gets their rights,
 // and may become those that are not a way to become a superuser. Before the first subscription nothing is replicated, so it takes the
 // owners of the tables and of the database, in which a new node gets its tables.
@@ -121,6 +127,7 @@ func owners(role, name string) string {
 	grant := strings.ReplaceAll(strings.ReplaceAll(role, "%", "%%"), "'", "''")
 	return `DO $healer$
 DECLARE o record;
+ mesh name[] := ARRAY(` + meshPublicationsSQL + `);
 BEGIN
  IF (SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = ` + name + `) THEN RETURN; END IF; -- it has all rights
  FOR o IN
@@ -129,10 +136,11 @@ BEGIN
   FROM pg_catalog.pg_roles r JOIN (
    SELECT s.subowner AS id FROM pg_catalog.pg_subscription s
     JOIN pg_catalog.pg_database d ON d.oid = s.subdbid AND d.datname = pg_catalog.current_database()
-   UNION SELECT p.pubowner FROM pg_catalog.pg_publication p JOIN pg_catalog.pg_roles u ON u.oid = p.pubowner AND NOT u.rolsuper
+   UNION SELECT p.pubowner FROM pg_catalog.pg_publication p JOIN pg_catalog.pg_roles u ON u.oid = p.pubowner AND NOT u.rolsuper WHERE p.pubname = ANY (mesh)
    UNION SELECT c.relowner FROM pg_catalog.pg_class c JOIN pg_catalog.pg_subscription_rel sr ON sr.srrelid = c.oid
    UNION SELECT c.relowner FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
     JOIN pg_catalog.pg_publication_tables p ON p.schemaname = n.nspname AND p.tablename = c.relname AND n.nspname <> '` + schema.JournalSchema + `'
+    WHERE p.pubname = ANY (mesh)
    UNION SELECT u.oid FROM pg_catalog.pg_roles u, pg_catalog.pg_database d -- a server that has no peer yet
     WHERE d.datname = pg_catalog.current_database() AND NOT u.rolsuper AND u.rolname !~ '^pg_'
     AND NOT EXISTS (SELECT FROM pg_catalog.pg_subscription WHERE subdbid = d.oid)

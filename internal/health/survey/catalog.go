@@ -1,8 +1,11 @@
 package survey
 
+// ofMeshSQL is true if the publication p is one of $1, which the other nodes subscribe to. While none is known, any may be meant for
+// them. Healer's own publications repeat those of the mesh.
+const ofMeshSQL = `coalesce(p.pubname = ANY ($1::text[]), p.pubname NOT IN ('healer', 'healer_inserts'))`
+
 // serverSQL reads published tables without a usable key, publications that do not send every kind
-// of change, whether Patroni is there, and features. Healer's own publications repeat those of the
-// mesh.
+// of change, whether Patroni is there, and features.
 func serverSQL(version int) string {
 	return `
 SELECT json_build_object(
@@ -15,7 +18,7 @@ SELECT json_build_object(
   CROSS JOIN LATERAL pg_catalog.pg_get_publication_tables(p.pubname::text) t
   JOIN pg_catalog.pg_class c ON c.oid = t.relid
   JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-  WHERE p.pubname NOT IN ('healer', 'healer_inserts') AND (p.pubupdate OR p.pubdelete)
+  WHERE ` + ofMeshSQL + ` AND (p.pubupdate OR p.pubdelete)
    AND (c.relreplident = 'n' OR (c.relreplident = 'd' AND NOT EXISTS (
     SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary)))) k),
  'row_security', (SELECT coalesce(json_agg(format('%I.%I', n.nspname, c.relname) ORDER BY c.oid), '[]')
@@ -48,12 +51,12 @@ func featuresSQL(version int) string {
 	return `json_build_object(
  'failover', ` + names("s.subname", "pg_catalog.pg_subscription s WHERE "+failover+ours) + `,
  'binary', ` + names("s.subname", "pg_catalog.pg_subscription s WHERE s.subbinary"+ours) + `,
- 'generated', ` + names("p.pubname", "pg_catalog.pg_publication p WHERE p.pubname NOT IN ('healer', 'healer_inserts') AND to_jsonb(p) ->> 'pubgencols' = 's'") + `,
+ 'generated', ` + names("p.pubname", "pg_catalog.pg_publication p WHERE "+ofMeshSQL+" AND to_jsonb(p) ->> 'pubgencols' = 's'") + `,
  'columns', (SELECT coalesce(json_agg(c ORDER BY c."table", c.name), '[]') FROM (
   SELECT DISTINCT format('%I.%I', n.nspname, c.relname) AS "table", format('%I', a.attname) AS name, a.atttypid::regtype::text AS type
   FROM pg_catalog.pg_publication p
   CROSS JOIN LATERAL pg_catalog.pg_get_publication_tables(p.pubname::text) t
   JOIN pg_catalog.pg_class c ON c.oid = t.relid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
   JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
-  WHERE a.atttypid IN ('interval'::regtype, 'jsonpath'::regtype)) c))`
+  WHERE ` + ofMeshSQL + ` AND a.atttypid IN ('interval'::regtype, 'jsonpath'::regtype)) c))`
 }

@@ -31,7 +31,7 @@ const commitsSQL = `SELECT jsonb_build_object('grants', ARRAY(
 		WHERE relkind = 'r' AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema', 'healer_ddl')
 			AND (relpersistence = 'u' OR c.oid NOT IN (SELECT coalesce(part.relid::oid, t.relid)
 				FROM pg_publication p, pg_get_publication_tables(p.pubname::text) t LEFT JOIN LATERAL pg_partition_tree(t.relid) part ON true
-				WHERE coalesce(p.pubname = ANY ($1::text[]), p.pubname NOT IN ('healer', 'healer_inserts')))) ORDER BY 1),
+				WHERE ` + ofMeshSQL + `)) ORDER BY 1),
 	'large_objects', EXISTS (SELECT FROM pg_largeobject_metadata),
 	'databases', ARRAY(SELECT quote_ident(datname) FROM pg_database
 		WHERE datallowconn AND NOT datistemplate AND datname NOT IN (current_database(), 'postgres') ORDER BY 1))`

@@ -72,7 +72,7 @@ type node struct {
 func (s Survey) readNode(ctx context.Context, n topology.NodeState, obs topology.Observation, into *node) (err error) {
 	limited, cancel := context.WithTimeout(ctx, readLimit)
 	defer cancel()
-	if err = s.Servers[n.Name].JSON(limited, &into.Server, serverSQL(n.Version)); err != nil {
+	if err = s.Servers[n.Name].JSON(limited, &into.Server, serverSQL(n.Version), meshPublications(n.Name, obs)); err != nil {
 		return err
 	}
 	if into.clock, err = readClock(limited, s.Servers[n.Name]); err != nil {

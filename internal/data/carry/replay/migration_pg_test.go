@@ -66,6 +66,10 @@ func TestReplayFollowsMigrations(t *testing.T) {
 		{"added again in a subtransaction", `begin; savepoint s; ` + addAgain + `; commit`, second, "$t", "(1,a,) (2,c,d)"},
 		{"middle column added again", `alter table $t drop a, add a text`, second, "$t", "(1,b,) (2,c,d)"},
 		{"renamed into a dropped name", `alter table $t drop a; alter table $t rename b to a`, `insert into $t values (2, 'd')`, "$t", "(1,b) (2,d)"},
+		{
+			"another publication has a column list", `alter table $t rename b to c; alter table $t add b text; alter table $t rename a to d;
+			create publication capture for table $t (id, b) with (publish = 'insert')`, ``, "$t", "(1,a,b,)",
+		},
 		{"name passed to a new column", `alter table $t rename b to c; alter table $t add b text`, ``, "$t", "(1,a,b,)"},
 	}
 	l := newMigrationLab(t, len(cases))

@@ -61,12 +61,13 @@ func (l *backlogPass) skipsDropped(table topology.TableName, column string) bool
 
 // addedSQL selects the columns of table $1 that were added with a default and without a rewrite, with the value that existing
 // rows received. A partitioned table stores that value in its partitions. If $2 is set, it also selects the columns that gave
-// existing rows NULL, because they may have been backfilled since.
+// existing rows NULL, because they may have been backfilled since, unless one of the publications $3 may have left them out.
 const addedSQL = `SELECT attname, atttypid, min((attmissingval::text::text[])[1]) FROM pg_attribute
 WHERE attrelid = ANY (ARRAY(SELECT relid::oid FROM pg_partition_tree($1::oid)) || $1::oid) AND atthasmissing AND NOT attisdropped AND attgenerated = ''
 GROUP BY attname, atttypid HAVING count(DISTINCT attmissingval::text) = 1
 UNION ALL SELECT attname, atttypid, NULL FROM pg_attribute WHERE $2 AND attrelid = $1::oid AND attnum > 0 AND NOT (atthasdef OR attisdropped) AND attidentity = ''
-	AND NOT EXISTS (SELECT FROM pg_publication_rel WHERE prattrs IS NOT NULL AND prrelid IN (attrelid, pg_partition_root(attrelid)))
+	AND NOT EXISTS (SELECT FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid
+		WHERE pubname = ANY ($3::text[]) AND prattrs IS NOT NULL AND prrelid IN (attrelid, pg_partition_root(attrelid)))
 ORDER BY 3, 1`
 
 // reshape maps a relation to the names on the target. If the target has not run the origin's migration, the
@@ -148,7 +149,8 @@ func (r *reshaper) readAdded(ctx context.Context, m migration) error {
 	if m.tab == nil {
 		return nil
 	}
-	got, err := db.Query(ctx, r.conn, addedSQL, strconv.AppendUint(nil, uint64(m.rel.ID), 10), strconv.AppendBool(nil, m.rel.Identity != wal.IdentityFull))
+	got, err := db.Query(ctx, r.conn, addedSQL, strconv.AppendUint(nil, uint64(m.rel.ID), 10), strconv.AppendBool(nil, m.rel.Identity != wal.IdentityFull),
+		db.TextArray(r.source.Publications()))
 	if err != nil {
 		return err
 	}

@@ -34,6 +34,9 @@ func NewCatalog(stream *Stream, conn *pgconn.PgConn) *Catalog {
 // Expect announces the tables that Present may be called for, so that they can be prefetched together from a distant server.
 func (c *Catalog) Expect(tables []topology.TableName) { c.ahead.Expected = tables }
 
+// Publications returns those through which the stream is decoded.
+func (c *Catalog) Publications() []string { return c.stream.opts.Publications }
+
 // Alteration identifies the transaction that last wrote a system catalog row.
 type Alteration struct {
 	// At is its commit timestamp in microseconds since 2000, Origin the id of its replication origin;
@@ -156,10 +159,11 @@ func (c *Catalog) identify(ctx context.Context, attrs []attribute, p *Present) e
 // presentSQL selects the table with a given name, and the table with OID $3 (by default the same one) with its attributes. A
 // rename is dated by the table's row type, which is renamed with the table but not touched by TRUNCATE or a rewrite. An
 // attribute is older than the change if it was written before the slot's catalog_xmin $4, or together with the system columns,
-// that is, by CREATE TABLE.
+// that is, by CREATE TABLE. Only the column lists of the stream's publications $5 can leave it out.
 func presentSQL() string {
 	return `SELECT c.oid, n.nspname, c.relname, a.attname, a.attisdropped,
-	a.attgenerated <> '' OR EXISTS (SELECT FROM pg_publication_rel r WHERE r.prrelid = c.oid AND a.attnum <> ALL (r.prattrs::int2[]) OFFSET 0),
+	a.attgenerated <> '' OR EXISTS (SELECT FROM pg_publication_rel r WHERE r.prrelid = c.oid AND a.attnum <> ALL (r.prattrs::int2[])
+		AND r.prpubid IN (SELECT oid FROM pg_publication WHERE pubname = ANY ($5::text[])) OFFSET 0),
 	age($4::xid) >= 0 AND age(a.xmin) > age($4::xid),
 	a.xmin = (SELECT s.xmin FROM pg_attribute s WHERE s.attrelid = c.oid AND s.attnum = -1),
 	coalesce(a.atttypid, 0), coalesce(a.xmin, '0'), ` + schema.AlteredAt("a") + `, ` + schema.AlteredUnder("a") + `,
@@ -173,7 +177,7 @@ ORDER BY a.attnum`
 
 // read runs presentSQL for each of the names; id may be nil.
 func (c *Catalog) read(ctx context.Context, names []topology.TableName, id []byte) ([]db.Rows, error) {
-	got, err := schema.AskTables(ctx, c.conn, names, schema.ForTables(presentSQL(), names, id, c.stream.catalogXmin))
+	got, err := schema.AskTables(ctx, c.conn, names, schema.ForTables(presentSQL(), names, id, c.stream.catalogXmin, db.TextArray(c.Publications())))
 	if err != nil {
 		return nil, err
 	}
