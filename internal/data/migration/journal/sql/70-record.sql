@@ -190,6 +190,15 @@ BEGIN
 	END IF;
 END $$;
 
+-- DETACH PARTITION CONCURRENTLY leaves the bounds behind as a check, unless another implies them. The other nodes cannot detach
+-- concurrently, so they get the table's newest check, and pass it over if they have it.
+CREATE OR REPLACE FUNCTION healer_ddl.record_bounds_check(detached regclass) RETURNS uuid LANGUAGE sql STRICT AS $$
+	SELECT healer_ddl.record_statement(format('ALTER TABLE %s ADD CONSTRAINT %I %s', detached, conname, pg_get_constraintdef(oid)),
+		jsonb_set(healer_ddl.author(), '{settings}', (healer_ddl.author() -> 'settings') || '{"search_path": "", "standard_conforming_strings": "on"}'))
+	FROM (SELECT oid, conname FROM pg_constraint WHERE conrelid = detached AND contype = 'c' ORDER BY oid DESC LIMIT 1) newest
+	WHERE NOT healer_ddl.stays('pg_constraint'::regclass, oid, 0)
+$$;
+
 CREATE OR REPLACE FUNCTION healer_ddl.record_alter_table(s healer_ddl.statement, rel regclass, before jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	after jsonb := healer_ddl.shape(rel);
@@ -219,6 +228,7 @@ BEGIN
 			|| jsonb_build_object('late', healer_ddl.describe_late(s, rel, before, after), 'converted', converted, 'added', added, 'unlogged', nullif(unlogged, false),
 				'logged', nullif(logged, false), 'new', CASE WHEN new IS NOT NULL THEN ARRAY[new::text] END));
 	PERFORM healer_ddl.record_statement('DROP FUNCTION ' || string_agg(regexp_replace(h::text, '^pg_temp_\d+', 'pg_temp'), ', ')) FROM unnest(helpers) h HAVING count(*) > 0;
+	PERFORM healer_ddl.record_bounds_check(partition) WHERE s.code ~* '\m(concurrently|finalize)$';
 	PERFORM healer_ddl.replicate(new);
 	PERFORM healer_ddl.keep_identities(id) FROM unnest(ARRAY[rel, new]) id WHERE id IS NOT NULL;
 	IF logged THEN
