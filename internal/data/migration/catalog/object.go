@@ -89,6 +89,9 @@ const (
 	Comment Setting = "comment"
 	// Grants is a JSON object that maps roles ("" for PUBLIC) to lists of privileges. A trailing * means WITH GRANT OPTION.
 	Grants Setting = "grants"
+	// Renounced lists the privileges that the owner of a view lacks, as REVOKE takes them. Those of a table's owner are not
+	// compared, because apply workers and repairs need them.
+	Renounced Setting = "privileges of the owner"
 	// Options is a JSON list of storage parameters, each as name=value.
 	Options Setting = "options"
 	// ReplicaIdentity is FULL, NOTHING or USING INDEX for a table. USING INDEX is also set on that index or its constraint.

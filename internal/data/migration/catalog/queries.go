@@ -49,6 +49,11 @@ func grants(acl, role string) string {
 		FROM aclexplode(CASE WHEN cardinality(` + acl + `) > 0 THEN ` + acl + ` END) WHERE grantee <> ` + role + ` GROUP BY grantee, privilege_type) e GROUP BY grantee) g) END AS grants`
 }
 
+// renounced selects Renounced for the relation c. It leaves out MAINTAIN, so that versions compare equal.
+const renounced = `, CASE WHEN c.relacl IS NOT NULL THEN (SELECT string_agg(privilege_type, ', ' ORDER BY privilege_type COLLATE "C")
+	FROM aclexplode(acldefault('r', c.relowner)) WHERE privilege_type <> 'MAINTAIN' AND privilege_type NOT IN (
+		SELECT privilege_type FROM aclexplode(CASE WHEN cardinality(c.relacl) > 0 THEN c.relacl END) WHERE grantee = c.relowner)) END AS "` + string(Renounced) + `"`
+
 func options(list string) string {
 	return `, (SELECT jsonb_agg(o ORDER BY o COLLATE "C") FROM unnest(` + list + `) o) AS options`
 }
@@ -161,7 +166,7 @@ WHERE c.relkind = 'S' AND d.deptype = 'a'`,
 			flag("c.relpersistence = 'u' AND c.relkind = 'r'", "unlogged") + flag("c.relrowsecurity", "row security") + flag("c.relforcerowsecurity", "forced row security") +
 			flag("c.relkind = 'p'", "+partitioned") + " FROM pg_class c WHERE c.relkind IN ('r', 'p') AND " + mine + " ORDER BY c.relname",
 		"SELECT " + relations + "CASE c.relkind WHEN 'v' THEN 'view' ELSE 'materialized view' END, c.relname, rtrim(pg_get_viewdef(c.oid), ';'), " +
-			"(SELECT " + shape("ev_action, ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid ORDER BY attnum)") + " FROM pg_rewrite WHERE ev_class = c.oid AND rulename = '_RETURN')" + common + flag("NOT c.relispopulated", "unpopulated") +
+			"(SELECT " + shape("ev_action, ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid ORDER BY attnum)") + " FROM pg_rewrite WHERE ev_class = c.oid AND rulename = '_RETURN')" + common + renounced + flag("NOT c.relispopulated", "unpopulated") +
 			`, (SELECT string_agg(format('%I %s %s;', attname, format_type(atttypid, atttypmod), attcollation::regcollation), '' ORDER BY attnum)
 	FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0) AS "+signature" FROM pg_class c WHERE c.relkind IN ('v', 'm') AND ` + mine + " ORDER BY c.relname",
 		"SELECT 'pg_class'::regclass::oid, c.oid, a.attnum, " + ident("pg_class", "c.oid") + "'column', a.attname, " + columnType + ` || CASE WHEN a.attgenerated = '' THEN '' ELSE

@@ -237,6 +237,6 @@ func settingsOf(a, b *catalog.Object) []catalog.Setting {
 	return slices.DeleteFunc([]catalog.Setting{
 		catalog.Owner, catalog.Unlogged, catalog.Options, catalog.NotValid, catalog.DomainDefault, catalog.NotNull, catalog.Identity,
 		catalog.ReplicaIdentity, catalog.Clustered, catalog.RowSecurity, catalog.ForceRowSecurity, catalog.StatisticsTarget, catalog.Storage,
-		catalog.Compression, catalog.Firing, catalog.Unpopulated, catalog.Grants, catalog.Comment,
+		catalog.Compression, catalog.Firing, catalog.Unpopulated, catalog.Grants, catalog.Renounced, catalog.Comment,
 	}, func(s catalog.Setting) bool { return a.Settings[s] == "" && b.Settings[s] == "" })
 }

@@ -91,7 +91,8 @@ func isMinorKind(o *catalog.Object) bool {
 
 func isMajor(aspect catalog.Setting) bool {
 	return !slices.Contains([]catalog.Setting{
-		catalog.Owner, catalog.Grants, catalog.Comment, catalog.Options, catalog.StatisticsTarget, catalog.Storage, catalog.Compression, catalog.Clustered,
+		catalog.Owner, catalog.Grants, catalog.Renounced, catalog.Comment,
+		catalog.Options, catalog.StatisticsTarget, catalog.Storage, catalog.Compression, catalog.Clustered,
 	}, aspect)
 }
 

@@ -92,6 +92,14 @@ func TestMigrations(t *testing.T) {
 		})
 	}
 
+	t.Run("privileges of a view's owner", func(t *testing.T) {
+		p := newPair(t, server, server, shop+"; REVOKE UPDATE, DELETE ON large FROM CURRENT_USER")
+		deployment{
+			sql:   `GRANT UPDATE ON large TO CURRENT_USER; CREATE MATERIALIZED VIEW m AS SELECT 1 AS n; REVOKE INSERT ON m FROM CURRENT_USER`,
+			words: "REVOKE DELETE, REVOKE INSERT",
+		}.check(t, p)
+		p.sameDumps()
+	})
 	t.Run("required column made again", func(t *testing.T) { // since PostgreSQL 18 both have a constraint of one name
 		const add = `ALTER TABLE users ADD n int NOT NULL DEFAULT 1`
 		p := newPair(t, server, server, shop+"; "+add)

@@ -63,6 +63,8 @@ func (p *planner) setting(m *match, s catalog.Setting, is *catalog.Object) []str
 		sql = "COMMENT ON " + m.sqlName() + " IS " + either(db.QuoteLiteral(want), "NULL")
 	case catalog.Grants:
 		return granting(m, is.Settings[s], want)
+	case catalog.Renounced:
+		return renouncing(m, is.Settings[s], want)
 	case catalog.Options:
 		return optionsSetting(m, is)
 	case catalog.Unlogged:
@@ -214,6 +216,18 @@ func granting(m *match, has, wants string) (sql []string) {
 				sql = append(sql, "GRANT "+name+column+" ON "+on+" TO "+grantee)
 			}
 		}
+	}
+	return sql
+}
+
+// renouncing sets the privileges that a view's owner lacks.
+func renouncing(m *match, has, wants string) (sql []string) {
+	owner := schema.QuoteIdent(m.owner)
+	if has != "" {
+		sql = append(sql, "GRANT "+has+" ON TABLE "+m.ref()+" TO "+owner)
+	}
+	if wants != "" {
+		sql = append(sql, "REVOKE "+wants+" ON TABLE "+m.ref()+" FROM "+owner)
 	}
 	return sql
 }
