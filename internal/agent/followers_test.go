@@ -13,6 +13,8 @@ import (
 // trap makes apply workers fail at the row 1, and Healer's sessions too at negative rows.
 const trap = `CREATE TABLE items (id int PRIMARY KEY); CREATE SCHEMA more; GRANT USAGE ON SCHEMA more TO PUBLIC; CREATE TYPE more.pair AS (a int, b int); CREATE VIEW more.v AS TABLE items;
 CREATE TABLE bare (); CREATE TABLE derived (n int GENERATED ALWAYS AS (1) STORED);
+CREATE TABLE parts (item int REFERENCES items) PARTITION BY LIST (item); CREATE TABLE part (item int CONSTRAINT own_name REFERENCES items);
+ALTER TABLE parts ATTACH PARTITION part DEFAULT;
 CREATE FUNCTION trap() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
 	IF pg_replication_origin_session_is_setup() AND (NEW.id < 0 OR NEW.id = 1 AND pg_backend_pid() IN (SELECT pid FROM pg_stat_subscription)) THEN
 		RAISE 'trapped';
@@ -56,6 +58,7 @@ func TestNodesThatCannotFollow(t *testing.T) {
 	c.Must(<-c.commit("n1", "ALTER TABLE items ADD note text; INSERT INTO items VALUES (2, 'afterwards')"))
 	c.selects(rows, "-1 1 2")
 	c.selects("TABLE versions", "2")
+	c.selects("SELECT conname FROM pg_constraint WHERE conrelid = 'part'::regclass", "own_name")
 	c.selects("SELECT concat(nspowner::regrole, ' ', has_schema_privilege('public', oid, 'USAGE')) FROM pg_namespace WHERE nspname = 'more'", "auditor f")
 	c.selects("SELECT count(*) FROM bare, derived", "100")
 	c.selects("SELECT count(*) FROM pg_subscription_rel WHERE srrelid = 'versions'::regclass", "2")

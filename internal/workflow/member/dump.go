@@ -33,6 +33,10 @@ func (r *filling) readDump(ctx context.Context, bin string) (d dump, err error) 
 	if err := r.pgDump(ctx, bin, archive); err != nil {
 		return d, err
 	}
+	keyNames, err := r.keyNames(ctx)
+	if err != nil {
+		return d, err
+	}
 	restore := func(args ...string) (out string) {
 		if err == nil {
 			out, err = r.output(exec.CommandContext(ctx, filepath.Join(bin, "pg_restore"), append(args, "--file=-", archive)...))
@@ -47,7 +51,7 @@ func (r *filling) readDump(ctx context.Context, bin string) (d dump, err error) 
 	}
 	later := withoutJournalEntries(restore("--list", "--section=post-data"))
 	d.beforeRows = script(withoutExtensionComments(restore("--list", "--section=pre-data")) + publicationEntries(later))
-	d.afterRows = script(later, "--no-publications")
+	d.afterRows = script(later, "--no-publications") + keyNames
 	return d, err
 }
 
