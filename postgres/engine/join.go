@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"healer/postgres"
 	"healer/topology"
@@ -102,7 +103,7 @@ func (e *Engine) Join(ctx context.Context, node string, l Link, from topology.LS
 	if err != nil {
 		return 0, err
 	}
-	err = s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
+	err = besideMigrations(ctx, s, func(tx postgres.Tx) error {
 		if replace != 0 {
 			if err := dropSubscription(ctx, tx, s, t, replace); err != nil {
 				return err
@@ -119,6 +120,23 @@ func (e *Engine) Join(ctx context.Context, node string, l Link, from topology.LS
 	}
 	// Outside the transaction, because a rollback would not undo it.
 	return sub.ID, s.Exec(ctx, "SELECT pg_replication_origin_advance($1, $2::pg_lsn)", sub.Origin, from.String())
+}
+
+// besideMigrations runs a transaction that locks all of a provider's tables on the subscriber. It waits for a lock in turns that are
+// shorter than the usual deadlock_timeout, so that a client's migration is not the one to fail. It also tries again if a table is
+// missing, because the migration that makes or drops it may be on its way to one of the two nodes.
+func besideMigrations(ctx context.Context, s *postgres.Server, change func(postgres.Tx) error) error {
+	const tries, turn = 15, 100 * time.Millisecond
+	briefly := []string{fmt.Sprintf("lock_timeout = %d", turn.Milliseconds())}
+	for try := 1; ; try++ {
+		err := s.Tx(ctx, briefly, change)
+		if try == tries || !postgres.Is(err, "55P03", "40P01", "42P01", "3F000") { // a lock, a deadlock, a missing table or schema
+			return err
+		}
+		if postgres.Pause(ctx, turn) != nil {
+			return err
+		}
+	}
 }
 
 // named returns a subscription that has just been created.
