@@ -22,6 +22,19 @@ func TestTriggersDoNoHarm(t *testing.T) {
 			l.Must(a.Exec(t.Context(), sql[0]).Close(), b.Exec(t.Context(), sql[1]).Close())
 		}
 	})
+	t.Run("a migration waits for another of the same table", func(t *testing.T) {
+		l := mesh.with(t)
+		l.migrate("CREATE TABLE busy (id int PRIMARY KEY, a int, b int, gone int); INSERT INTO busy VALUES (1, 1, 1)")
+		first, second := l.session("n1", l.role).PgConn(), l.session("n1", l.role).PgConn()
+		l.Must(first.Exec(t.Context(), "BEGIN; ALTER TABLE busy ADD c int, ALTER a TYPE bigint, DROP gone").Close())
+		waiting := second.Exec(t.Context(), "BEGIN; SAVEPOINT s; ALTER TABLE busy ADD d float DEFAULT random(), ALTER b TYPE bigint USING b * 100; COMMIT")
+		l.Eventually("the second waits", func() error {
+			return l.Mesh.Exec(t.Context(), "n1", "DO $$ BEGIN ASSERT EXISTS (SELECT FROM pg_locks WHERE relation = 'busy'::regclass AND NOT granted); END $$")
+		})
+		l.Must(first.Exec(t.Context(), "COMMIT").Close(), waiting.Close())
+		l.delivered()
+		l.expect("n2", "SELECT busy FROM busy", l.Text("n1", "SELECT busy::text FROM busy"))
+	})
 	t.Run("no DDL is rolled back", func(t *testing.T) {
 		l := mesh.with(t)
 		l.migrate("CREATE EXTENSION pageinspect")

@@ -74,6 +74,19 @@ CREATE OR REPLACE FUNCTION healer_ddl.shape(rel oid) RETURNS jsonb LANGUAGE sql 
 	FROM pg_attribute WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped
 $$;
 
+-- Whether this transaction has written a recent row that it sees. Its subtransactions have later ids than it has.
+CREATE OR REPLACE FUNCTION healer_ddl.is_own(writer xid) RETURNS boolean LANGUAGE sql AS $$
+	SELECT CASE WHEN later >= 0 THEN pg_xact_status((own::text::bigint + later)::text::xid8) = 'in progress' ELSE false END
+	FROM pg_current_xact_id() own, LATERAL (SELECT age(own::xid)::bigint - age(writer)) distance(later)
+$$;
+
+-- A shape is read before ALTER TABLE has its lock. This adds what other transactions have done to the columns while it was waiting.
+CREATE OR REPLACE FUNCTION healer_ddl.shape_when_locked(rel oid, before jsonb, after jsonb) RETURNS jsonb LANGUAGE sql STRICT AS $$
+	SELECT jsonb_set(before, '{columns}', jsonb_strip_nulls((before -> 'columns') || coalesce(jsonb_object_agg(attnum, after -> 'columns' -> attnum::text), '{}')))
+	FROM pg_attribute WHERE attrelid = rel
+		AND CASE WHEN before -> 'columns' -> attnum::text IS DISTINCT FROM after -> 'columns' -> attnum::text THEN NOT healer_ddl.is_own(xmin) END
+$$;
+
 -- The rows of CREATE TABLE AS reach an apply worker before the end of the command if a publication has all tables, or the table's
 -- schema. So the table has to be recorded first, and only a trial shows its columns. It reports whether the trial has worked.
 -- The trial's table is dropped, because DDL that is rolled back to a savepoint can make the WAL undecodable. As a replica, the session
@@ -213,6 +226,7 @@ DECLARE
 	converted jsonb;
 	new regclass;
 BEGIN
+	before := healer_ddl.shape_when_locked(rel, before, after);
 	SELECT coalesce(array_agg(a.value ->> 'name') FILTER (WHERE b.key IS NULL), '{}'), array_agg(coalesce(a.value, b.value) ->> 'name'),
 		jsonb_object_agg(a.value ->> 'name', b.value -> 'type') FILTER (WHERE a.key = b.key AND rewritten AND s.code ~* '\mtype\M')
 	INTO added, touched, converted
