@@ -44,7 +44,7 @@ func relationStampsQuery() string {
 		rows = append(rows, "SELECT "+c[1]+", "+xminHash+" FROM "+c[0])
 	}
 	return "SELECT relation, sum(hash) FROM (" + strings.Join(rows, " UNION ALL ") + `) r(relation, hash)
-WHERE relation IN (SELECT oid FROM pg_class WHERE relkind IN ('r', 'p', 'v', 'm') AND relnamespace IN ` + userSchemas + ") GROUP BY relation"
+WHERE relation IN (SELECT oid FROM pg_class WHERE relkind IN ('r', 'p', 'f', 'v', 'm') AND relnamespace IN ` + userSchemas + ") GROUP BY relation"
 }
 
 // namesQuery selects a hash of each name. It omits row types and array types, whose names follow from other objects. The hash

@@ -173,6 +173,8 @@ func (m *match) ref() string {
 	switch o := m.object(); o.Kind {
 	case catalog.Schema, catalog.Extension, catalog.Constraint, catalog.Trigger, catalog.Policy, catalog.Rule, catalog.Column:
 		return name
+	case catalog.Other: // of these only a foreign table has parts that name it
+		return strings.TrimPrefix(m.name, "foreign table ")
 	case catalog.Function:
 		if m.have != nil && !m.renamed {
 			o = m.have
@@ -185,6 +187,8 @@ func (m *match) ref() string {
 // sqlName returns the object as ALTER, DROP and COMMENT ON refer to it, with its kind.
 func (m *match) sqlName() string {
 	switch m.object().Kind {
+	case catalog.Other:
+		return m.name
 	case catalog.Enum:
 		return "TYPE " + m.ref()
 	case catalog.Function:

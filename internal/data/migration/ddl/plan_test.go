@@ -56,6 +56,18 @@ ALTER TABLE orders RENAME total TO sum; CREATE INDEX ON orders (s); ALTER TABLE 
 	p.sameDumps()
 }
 
+func TestPartsOfAForeignTable(t *testing.T) {
+	server := start(t, 0)
+	p := newPair(t, server, server, shop+`; CREATE FOREIGN DATA WRAPPER w; CREATE SERVER s FOREIGN DATA WRAPPER w;
+		CREATE FOREIGN TABLE "Far" (n int CONSTRAINT old CHECK (n < 9)) SERVER s; CREATE TABLE whole (n int) PARTITION BY LIST (n)`)
+	deployment{
+		sql: `ALTER TABLE "Far" DROP CONSTRAINT old, ADD CONSTRAINT positive CHECK (n > 0); COMMENT ON CONSTRAINT positive ON "Far" IS 'new';
+			ALTER TABLE whole ATTACH PARTITION "Far" DEFAULT`,
+		words: "ADD CONSTRAINT, DROP CONSTRAINT, ATTACH PARTITION",
+	}.check(t, p)
+	p.sameDumps()
+}
+
 func TestMigrations(t *testing.T) {
 	pgtest.Exhaustive(t)
 	server := start(t, 0)
