@@ -56,6 +56,18 @@ ALTER TABLE orders RENAME total TO sum; CREATE INDEX ON orders (s); ALTER TABLE 
 	p.sameDumps()
 }
 
+func TestPartsOfAForeignTable(t *testing.T) {
+	server := start(t, 0)
+	p := newPair(t, server, server, shop+`; CREATE FOREIGN DATA WRAPPER w; CREATE SERVER s FOREIGN DATA WRAPPER w;
+		CREATE FOREIGN TABLE "Far" (n int CONSTRAINT old CHECK (n < 9)) SERVER s; CREATE TABLE whole (n int) PARTITION BY LIST (n)`)
+	deployment{
+		sql: `ALTER TABLE "Far" DROP CONSTRAINT old, ADD CONSTRAINT positive CHECK (n > 0); COMMENT ON CONSTRAINT positive ON "Far" IS 'new';
+			ALTER TABLE whole ATTACH PARTITION "Far" DEFAULT`,
+		words: "ADD CONSTRAINT, DROP CONSTRAINT, ATTACH PARTITION",
+	}.check(t, p)
+	p.sameDumps()
+}
+
 func TestMigrations(t *testing.T) {
 	pgtest.Exhaustive(t)
 	server := start(t, 0)
@@ -92,6 +104,14 @@ func TestMigrations(t *testing.T) {
 		})
 	}
 
+	t.Run("privileges of a view's owner", func(t *testing.T) {
+		p := newPair(t, server, server, shop+"; REVOKE UPDATE, DELETE ON large FROM CURRENT_USER")
+		deployment{
+			sql:   `GRANT UPDATE ON large TO CURRENT_USER; CREATE MATERIALIZED VIEW m AS SELECT 1 AS n; REVOKE INSERT ON m FROM CURRENT_USER`,
+			words: "REVOKE DELETE, REVOKE INSERT",
+		}.check(t, p)
+		p.sameDumps()
+	})
 	t.Run("required column made again", func(t *testing.T) { // since PostgreSQL 18 both have a constraint of one name
 		const add = `ALTER TABLE users ADD n int NOT NULL DEFAULT 1`
 		p := newPair(t, server, server, shop+"; "+add)

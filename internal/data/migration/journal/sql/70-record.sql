@@ -74,6 +74,19 @@ CREATE OR REPLACE FUNCTION healer_ddl.shape(rel oid) RETURNS jsonb LANGUAGE sql 
 	FROM pg_attribute WHERE attrelid = rel AND attnum > 0 AND NOT attisdropped
 $$;
 
+-- Whether this transaction has written a recent row that it sees. Its subtransactions have later ids than it has.
+CREATE OR REPLACE FUNCTION healer_ddl.is_own(writer xid) RETURNS boolean LANGUAGE sql AS $$
+	SELECT CASE WHEN later >= 0 THEN pg_xact_status((own::text::bigint + later)::text::xid8) = 'in progress' ELSE false END
+	FROM pg_current_xact_id() own, LATERAL (SELECT age(own::xid)::bigint - age(writer)) distance(later)
+$$;
+
+-- A shape is read before ALTER TABLE has its lock. This adds what other transactions have done to the columns while it was waiting.
+CREATE OR REPLACE FUNCTION healer_ddl.shape_when_locked(rel oid, before jsonb, after jsonb) RETURNS jsonb LANGUAGE sql STRICT AS $$
+	SELECT jsonb_set(before, '{columns}', jsonb_strip_nulls((before -> 'columns') || coalesce(jsonb_object_agg(attnum, after -> 'columns' -> attnum::text), '{}')))
+	FROM pg_attribute WHERE attrelid = rel
+		AND CASE WHEN before -> 'columns' -> attnum::text IS DISTINCT FROM after -> 'columns' -> attnum::text THEN NOT healer_ddl.is_own(xmin) END
+$$;
+
 -- The rows of CREATE TABLE AS reach an apply worker before the end of the command if a publication has all tables, or the table's
 -- schema. So the table has to be recorded first, and only a trial shows its columns. It reports whether the trial has worked.
 -- The trial's table is dropped, because DDL that is rolled back to a savepoint can make the WAL undecodable. As a replica, the session
@@ -190,6 +203,15 @@ BEGIN
 	END IF;
 END $$;
 
+-- DETACH PARTITION CONCURRENTLY leaves the bounds behind as a check, unless another implies them. The other nodes cannot detach
+-- concurrently, so they get the table's newest check, and pass it over if they have it.
+CREATE OR REPLACE FUNCTION healer_ddl.record_bounds_check(detached regclass) RETURNS uuid LANGUAGE sql STRICT AS $$
+	SELECT healer_ddl.record_statement(format('ALTER TABLE %s ADD CONSTRAINT %I %s', detached, conname, pg_get_constraintdef(oid)),
+		jsonb_set(healer_ddl.author(), '{settings}', (healer_ddl.author() -> 'settings') || '{"search_path": "", "standard_conforming_strings": "on"}'))
+	FROM (SELECT oid, conname FROM pg_constraint WHERE conrelid = detached AND contype = 'c' ORDER BY oid DESC LIMIT 1) newest
+	WHERE NOT healer_ddl.stays('pg_constraint'::regclass, oid, 0)
+$$;
+
 CREATE OR REPLACE FUNCTION healer_ddl.record_alter_table(s healer_ddl.statement, rel regclass, before jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	after jsonb := healer_ddl.shape(rel);
@@ -204,6 +226,7 @@ DECLARE
 	converted jsonb;
 	new regclass;
 BEGIN
+	before := healer_ddl.shape_when_locked(rel, before, after);
 	SELECT coalesce(array_agg(a.value ->> 'name') FILTER (WHERE b.key IS NULL), '{}'), array_agg(coalesce(a.value, b.value) ->> 'name'),
 		jsonb_object_agg(a.value ->> 'name', b.value -> 'type') FILTER (WHERE a.key = b.key AND rewritten AND s.code ~* '\mtype\M')
 	INTO added, touched, converted
@@ -219,6 +242,7 @@ BEGIN
 			|| jsonb_build_object('late', healer_ddl.describe_late(s, rel, before, after), 'converted', converted, 'added', added, 'unlogged', nullif(unlogged, false),
 				'logged', nullif(logged, false), 'new', CASE WHEN new IS NOT NULL THEN ARRAY[new::text] END));
 	PERFORM healer_ddl.record_statement('DROP FUNCTION ' || string_agg(regexp_replace(h::text, '^pg_temp_\d+', 'pg_temp'), ', ')) FROM unnest(helpers) h HAVING count(*) > 0;
+	PERFORM healer_ddl.record_bounds_check(partition) WHERE s.code ~* '\m(concurrently|finalize)$';
 	PERFORM healer_ddl.replicate(new);
 	PERFORM healer_ddl.keep_identities(id) FROM unnest(ARRAY[rel, new]) id WHERE id IS NOT NULL;
 	IF logged THEN
