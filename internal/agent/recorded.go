@@ -17,6 +17,8 @@ const recordsEvery = 3 * time.Second
 // replication and need no plan.
 type filteredDecision struct {
 	decision agreed.Decision
+	// partial is agreed.Question.PartlyStuck.
+	partial bool
 	// until is when the result expires. If it is zero, the result is valid until a schema changes, or a server's record of
 	// unfinished schema work does.
 	until time.Time
@@ -42,11 +44,16 @@ func (d *schemaSync) unrecorded(ctx context.Context, w planner.World) (agreed.De
 	if d.outdated(ctx, "") {
 		return unknown, false
 	}
-	d.filtered = &filteredDecision{decision: d.agreed.Decide(q)}
+	d.filtered = &filteredDecision{decision: d.agreed.Decide(q), partial: q.PartlyStuck()}
 	if len(q.Behind) > 0 || len(w.Flows.Stopped()) > 0 {
 		d.filtered.until = time.Now().Add(recordsEvery)
 	}
 	return d.filtered.decision, true
+}
+
+// awaitsNode reports whether a plan would leave out a node that can probably take part soon.
+func (d *schemaSync) awaitsNode(w planner.World) bool {
+	return schemachange.Awaited(w, d.question) || d.filtered != nil && d.filtered.partial
 }
 
 // outdated reads the schemas again, and reports whether one has changed since the last decision. It ignores changes on the node

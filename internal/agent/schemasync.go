@@ -109,7 +109,7 @@ func (d *schemaSync) pass(ctx context.Context) (soon bool) {
 	if len(plans) > 0 && w.Now.Sub(d.changed) < ddlQuietPeriod && (!wanted || d.yields(schedule.OngoingDDL, w.Now)) {
 		return true
 	}
-	if wanted && len(plans[0].Work.Targets) > 0 && d.yields(schedule.NodeNotReady, w.Now) && schemachange.Awaited(w, d.question) {
+	if wanted && len(plans[0].Work.Targets) > 0 && d.yields(schedule.NodeNotReady, w.Now) && d.awaitsNode(w) {
 		return true
 	}
 	for _, p := range plans {

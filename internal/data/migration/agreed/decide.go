@@ -82,6 +82,17 @@ func (q Question) mayFollow(node, origin string) bool {
 	return !q.Behind[Pair{node, origin}] && (!trails(origin, node) || trails(node, origin))
 }
 
+// PartlyStuck reports whether one node's records are stuck, while another node still awaits the primary's. That one is usually about to
+// count as stuck too, and a plan without it would fail at its link.
+func (q Question) PartlyStuck() bool {
+	for pair, behind := range q.Behind {
+		if behind && pair.Peer == q.Primary && len(q.Stuck) > 0 && len(q.Stuck[pair.Node]) == 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // Decide works out which nodes need which changes of other nodes. The schemas in q (each a Reading) must have been passed to
 // Learn first.
 func (m *Memory) Decide(q Question) (d Decision) {
