@@ -75,9 +75,13 @@ func TestConflictsConverge(t *testing.T) {
 	c.CaughtUp()
 	c.becomes("second", owners, all...)
 	c.rejoined("n2")
-	if s, err := c.status("n3"); err != nil || len(s.Verification.Conflicts) != 1 || s.Verification.Conflicts[0].Total != 600 {
-		t.Errorf("n3 has counted %+v, %v; want three conflicts of each row", s.Verification, err)
-	}
+	c.Eventually("three conflicts of each row are counted on n3", func() error {
+		s, err := c.status("n3")
+		if err == nil && (len(s.Verification.Conflicts) != 1 || s.Verification.Conflicts[0].Total != 600) {
+			err = fmt.Errorf("it has counted %+v", s.Verification)
+		}
+		return err
+	})
 }
 
 // Two nodes upsert a row. On n1 an older UPDATE replaces the last one, which the others then leave out with n1's INSERT.
