@@ -30,10 +30,8 @@ func (r *roleDriver) onMesh(ctx context.Context, a role.Action, res *role.Result
 	switch a.Kind {
 	case role.Observe:
 		r.observer().readNow(ctx)
-	case role.ReadTerms:
-		res.Terms, res.Nodes = r.readTerms(ctx, a.Nodes)
 	case role.RecordTerm:
-		res.Nodes, _ = r.onEach(a.Nodes, func(_ int, s *postgres.Server) error { return recordTerm(ctx, s, a.Term) })
+		err = recordTerm(ctx, r.servers[a.Node], a.Term)
 	case role.Fence:
 		err = parallel.Each(a.Links, func(_ int, l primary.Link) error { return r.fence(ctx, l) })
 	case role.AwaitApplied:
@@ -54,32 +52,6 @@ func (r *roleDriver) onMesh(ctx context.Context, a role.Action, res *role.Result
 		err = r.onServer(ctx, a, res)
 	}
 	return err
-}
-
-// onEach reads or writes marks on several servers at once, and sorts the nodes by the outcome.
-func (r *roleDriver) onEach(nodes []string, do func(int, *postgres.Server) error) (done, failed []string) {
-	for i, err := range parallel.Errors(nodes, func(i int, node string) error { return do(i, r.servers[node]) }) {
-		if err == nil {
-			done = append(done, nodes[i])
-			continue
-		}
-		failed = append(failed, nodes[i])
-		r.log.Warn("cannot read or write a mark about the primary", "node", nodes[i], "error", err)
-	}
-	return done, failed
-}
-
-func (r *roleDriver) readTerms(ctx context.Context, nodes []string) (records []term.Record, read []string) {
-	marks := make([][]string, len(nodes))
-	read, _ = r.onEach(nodes, func(i int, s *postgres.Server) error { return s.JSON(ctx, &marks[i], "SELECT "+postgres.MarksJSON) })
-	for i, node := range nodes {
-		for _, name := range marks[i] {
-			if record, is := term.ParseRecord(r.servers[node].Database(), name); is {
-				records = append(records, record)
-			}
-		}
-	}
-	return records, read
 }
 
 // recordTermSQL makes the mark $2, and drops those with the prefix $1 whose term is before $3. A later one stays, because an agent that
@@ -159,15 +131,17 @@ func (r *roleDriver) mark(ctx context.Context, marks []primary.Mark, holds []pri
 			r.log.Info("a node that is behind the previous primary gets nothing of this one until it has caught up", "node", l.Node, "error", err)
 		})
 	}
-	var nodes []string
-	for _, m := range marks {
-		nodes = append(nodes, m.On)
-	}
-	_, failed = r.onEach(nodes, func(i int, s *postgres.Server) error {
-		name := markName(s, marks[i])
-		_, err := s.MarkFirst(ctx, name, name)
+	errs := parallel.Errors(marks, func(_ int, m primary.Mark) error {
+		name := markName(r.servers[m.On], m)
+		_, err := r.servers[m.On].MarkFirst(ctx, name, name)
 		return err
 	})
+	for i, err := range errs {
+		if err != nil {
+			failed = append(failed, marks[i].On)
+			r.log.Warn("cannot write a mark about the primary", "node", marks[i].On, "error", err)
+		}
+	}
 	return failed
 }
 

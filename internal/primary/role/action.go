@@ -15,10 +15,8 @@ type Kind string
 const (
 	// Observe reads the mesh. The observation arrives as Input.World.
 	Observe Kind = "read the nodes"
-	// ReadTerms returns the Terms that are recorded on Nodes, and the Nodes that it could read.
-	ReadTerms Kind = "read which node was the last primary"
-	// RecordTerm stores Term on Nodes, and returns the Nodes that have it.
-	RecordTerm Kind = "record the new primary on the servers"
+	// RecordTerm stores Term on Node.
+	RecordTerm Kind = "record the new primary on a server"
 	// SetReadOnly succeeds once new sessions on Node are read-only, and says whether it WasWritable.
 	SetReadOnly Kind = "make the server read-only"
 	// SetWritable succeeds once new sessions on the own server can write. It changes nothing unless the election's Win holds.
@@ -115,7 +113,6 @@ type Result struct {
 	Err error
 
 	Nodes       []string
-	Terms       []term.Record
 	WasWritable bool
 	// Crowded is set if the reason in Why is that all connections are in use.
 	Why       string

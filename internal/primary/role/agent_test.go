@@ -249,11 +249,8 @@ func (w *world) perform(n *node, a *action) bool {
 		a.seen = w.observe(n)
 	case role.SaveCaughtUp:
 		n.disk.caughtUp = &a.Server
-	case role.ReadTerms, role.RecordTerm:
-		for _, name := range a.Nodes {
-			each(name, func(on *node) { w.onTerms(on, a) })
-		}
-		return true
+	case role.RecordTerm:
+		each(a.Node, func(on *node) { on.recordTerm(a.Term) })
 	case role.Mark, role.Unmark, role.Fence:
 		w.trace(n, "does", string(a.Kind))
 		return w.onMarks(n, a)
@@ -334,15 +331,8 @@ func (w *world) onOwnServer(n *node, a *action) {
 	}
 }
 
-func (w *world) onTerms(on *node, a *action) {
-	if w.glitch() {
-		return
-	}
-	if a.Kind == role.RecordTerm {
-		on.terms = append(slices.DeleteFunc(on.terms, func(r term.Record) bool { return r.Number < a.Term.Number || r == a.Term }), a.Term)
-	}
-	a.result.Terms = append(a.result.Terms, on.terms...)
-	a.result.Nodes = append(a.result.Nodes, on.name)
+func (n *node) recordTerm(record term.Record) {
+	n.terms = append(slices.DeleteFunc(n.terms, func(r term.Record) bool { return r.Number < record.Number || r == record }), record)
 }
 
 func (w *world) onMarks(n *node, a *action) (done bool) {

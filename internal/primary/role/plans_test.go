@@ -147,9 +147,15 @@ func (h healer) rejoin(n *node) bool {
 	return true
 }
 
+// compare repairs the other nodes too, because all take part in the comparison.
 func (h healer) compare(n *node) bool {
 	if !h.agent.reaches(n) || h.fenced(n) || !term.Unverified(h.marks, n.name) || !h.restore(n) {
 		return false
+	}
+	for _, other := range h.up {
+		if other.head != n.head && !h.fenced(other) && !h.restore(other) {
+			return false
+		}
 	}
 	for _, on := range h.up {
 		on.marks = slices.DeleteFunc(on.marks, func(o topology.Owed) bool { return o.Node == n.name })

@@ -187,6 +187,9 @@ func (w *world) read(host, n *node) topology.NodeState {
 		Receivers:     map[string]uint32{},
 		Subscriptions: make([]topology.Subscription, 0, len(w.nodes)-1), Slots: make([]topology.Slot, 0, len(w.nodes)-1),
 	}
+	for _, r := range n.terms {
+		state.Terms = append(state.Terms, r.Name(state.Database))
+	}
 	for _, peer := range w.nodes {
 		if peer == n {
 			continue

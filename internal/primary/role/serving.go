@@ -31,7 +31,8 @@ type tenure struct {
 
 	// serving is the progress in the table for serving. It begins when the takeover is complete.
 	serving progress
-	// number is that of the term, as recorded on the servers.
+	// record is the mark of this term. number is its number, once the servers have it.
+	record term.Record
 	number uint64
 	// opened is set while the node is meant to have clients. served is set once it has served.
 	opened, served bool
@@ -91,32 +92,48 @@ func (s *step) whyNotServing() string {
 	return s.pass(s.tables.serving, &t.serving, t.forced)
 }
 
-// termRecorded does not interrupt a primary that already serves when the first load balancer appears.
+// termRecorded does not interrupt a primary that already serves when the first load balancer appears. Clients wait only for as many
+// servers as their commits will; the others get the record meanwhile.
 func (s *step) termRecorded(since time.Time) string {
 	const why = "it is recording its term on the servers"
 	if !s.endsTerms() || s.tenure.number != 0 {
 		return ""
 	}
-	last, known := s.recordedTerms(s.tenure.wonAt)
+	record, known := s.ownRecord()
 	if !known {
 		return unless(s.tenure.served, why)
 	}
-	record := term.Record{Number: s.View.Term.Number, Node: s.node}
-	for _, r := range last {
-		if r.Node != s.node {
-			r.Number++
+	var stored []string
+	for _, node := range s.reachable() {
+		if s.ensure(s.task(RecordTerm, node), since, Action{Term: record, Node: node, Limit: nodeLimit}) {
+			stored = append(stored, node)
 		}
-		record.Number = max(record.Number, r.Number)
 	}
-	t := s.task(RecordTerm, "")
-	if t.succeededSince(since) && !s.storedOnEnough(t.Nodes) {
-		t.fail()
-	}
-	if !s.ensure(t, since, Action{Term: record, Nodes: s.reachable(), Limit: nodeLimit}) {
+	if !s.storedOnEnough(stored) {
 		return unless(s.tenure.served, why)
 	}
 	s.tenure.number = record.Number
 	return ""
+}
+
+// ownRecord numbers this node's term after those on the servers. It does so once, so that every attempt writes the same record.
+func (s *step) ownRecord() (_ term.Record, known bool) {
+	t := s.tenure
+	if t.record.Node != "" {
+		return t.record, true
+	}
+	last, known := s.recordedTerms(t.wonAt)
+	if !known {
+		return term.Record{}, false
+	}
+	t.record = term.Record{Number: s.View.Term.Number, Node: s.node}
+	for _, r := range last {
+		if r.Node != s.node {
+			r.Number++
+		}
+		t.record.Number = max(t.record.Number, r.Number)
+	}
+	return t.record, true
 }
 
 // confirmersListed is met by a duty. Once the node serves, that duty follows each change without an interruption.

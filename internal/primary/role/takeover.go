@@ -46,11 +46,12 @@ func (s *step) takeOver() string {
 		return ""
 	}
 	t.lack = primary.Lacks(s.World, s.node, t.predecessors)
-	if t.lack.Why != "" && s.yieldsToBetter(t.wonAt) {
+	// Only the lost ones count here. Two nodes that have both held the role would otherwise pass it back and forth.
+	lost := s.lostAmong(t.predecessors)
+	if t.lack.Why != "" && s.yieldsToBetter(lost, t.wonAt) {
 		return t.lack.Why
 	}
 	// What has been proven of a live predecessor says nothing about a lost one, and the other way round.
-	lost := s.lostAmong(t.predecessors)
 	if !slices.Equal(lost, t.lost) || s.endsTerms() != t.endsTerms {
 		t.lost, t.endsTerms, t.progress = lost, s.endsTerms(), progress{began: s.Now}
 	}
@@ -66,16 +67,17 @@ func (s *step) lostAmong(nodes []string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return primary.Sends(s.World, n, s.own) })
 }
 
-// yieldsToBetter gives the role to a node that has more of the predecessors' transactions, if there is one. This node normally gets
+// yieldsToBetter gives the role to a node that has more of the origins' transactions, if there is one. This node normally gets
 // two leases to catch up first. After a loss, a node that could serve at once gets the role at once, unless this one is preferred.
-func (s *step) yieldsToBetter(waitingSince time.Time) bool {
+func (s *step) yieldsToBetter(origins []string, waitingSince time.Time) bool {
 	t := s.tenure
-	other := primary.Ahead(s.World, s.node, t.predecessors, s.View.Fit)
+	other := primary.Ahead(s.World, s.node, origins, s.View.Fit)
 	if other == "" || t.forced {
 		return false
 	}
 	lack := primary.Lacks(s.World, other, t.predecessors)
-	ready := lack.Why == "" && len(lack.Live) == 0 && !slices.Contains(t.predecessors, other)
+	ready := lack.Why == "" && len(lack.Live) == 0 && !slices.Contains(t.predecessors, other) &&
+		s.unreadConfirmers(s.lostAmong(t.predecessors)) == ""
 	if (!ready || s.Policy.Preferred) && !s.reached(waitingSince.Add(2*s.Policy.Lease)) {
 		return false
 	}
@@ -155,7 +157,7 @@ func (s *step) hasSchema(since time.Time) string {
 func (s *step) hasLiveTransactions(since time.Time) string {
 	why := s.applied(s.task(AwaitApplied, "takeover"), s.tenure.live(), since)
 	if why != "" {
-		s.yieldsToBetter(since)
+		s.yieldsToBetter(s.tenure.predecessors, since)
 	}
 	return why
 }
@@ -248,7 +250,7 @@ func (s *step) knowsPredecessors() bool {
 		return true
 	}
 	records, recalled := s.recordedTerms(t.wonAt)
-	if !s.readSince(t.wonAt) || !recalled {
+	if !recalled {
 		return false
 	}
 	var last []string
@@ -268,26 +270,19 @@ func (s *step) knowsPredecessors() bool {
 	return true
 }
 
-// recordedTerms returns the records with the highest number, once a majority of the servers, or all that are not lost, are read.
+// recordedTerms returns the latest records, once a majority of the servers, or all that are not lost, are read.
 func (s *step) recordedTerms(since time.Time) (last []term.Record, known bool) {
+	if !s.readSince(since) {
+		return nil, false
+	}
 	if !s.endsTerms() {
 		return nil, true
 	}
-	t, all := s.task(ReadTerms, ""), s.World.Observation.Names()
-	unread := without(without(all, t.Nodes...), s.World.Lost()...)
-	if t.succeededSince(since) && 2*len(t.Nodes) <= len(all) && len(unread) > 0 && !s.forced() {
-		t.fail()
-	}
-	if !s.ensure(t, since, Action{Nodes: without(all, s.Probes.Unanswered...), Limit: nodeLimit}) {
+	all := s.World.Observation.Names()
+	unread := slices.DeleteFunc(slices.Clone(all), func(node string) bool { return s.observed(node).Reachable })
+	if 2*len(unread) >= len(all) && len(without(unread, s.World.Lost()...)) > 0 && !s.forced() {
+		s.watch(since)
 		return nil, false
 	}
-	for _, r := range t.Terms {
-		switch {
-		case len(last) == 0 || r.Number > last[0].Number:
-			last = []term.Record{r}
-		case r.Number == last[0].Number && !slices.Contains(last, r):
-			last = append(last, r)
-		}
-	}
-	return last, true
+	return term.LatestRecords(s.World.Observation), true
 }

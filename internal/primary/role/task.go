@@ -123,7 +123,7 @@ func (s *step) retryPause(waitingSince time.Time) time.Duration {
 func (s *step) cancelUnwanted() {
 	for _, t := range s.tasks {
 		switch t.kind {
-		case AwaitApplied, AwaitSchema, FollowSequences, TakeSequences, Fence, Mark, RecordTerm, Receive, ApplyStored, RetireStores:
+		case AwaitApplied, AwaitSchema, FollowSequences, TakeSequences, Fence, Mark, Receive, ApplyStored, RetireStores:
 			if t.running != 0 && !t.wanted && !t.cancelled {
 				t.cancelled = true
 				s.do(Action{Kind: Cancel, ID: t.running})
@@ -142,10 +142,13 @@ func (s *step) readSince(since time.Time) bool {
 	return false
 }
 
-// watch has the mesh read again and again, for a row that has waited since the given time.
+// watch has the mesh read again and again, for a row that has waited since the given time. It is a task of its own, so that readSince
+// never waits for a reading that began too early.
 func (s *step) watch(since time.Time) {
-	t := s.task(Observe, "")
-	s.start(t, t.ended.Add(s.retryPause(since)), Action{})
+	t, asked := s.task(Observe, "watch"), s.task(Observe, "")
+	if asked.running == 0 {
+		s.start(t, latest(t.ended, asked.ended).Add(s.retryPause(since)), Action{})
+	}
 }
 
 func latest(a, b time.Time) time.Time {

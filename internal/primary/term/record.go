@@ -41,18 +41,25 @@ func RecordsAmong(database string, marks []string) (records []string) {
 	return records
 }
 
-// Latest returns the nodes in the Records with the highest number.
-func Latest(obs topology.Observation) (nodes []string) {
-	var number uint64
+// LatestRecords returns the Records with the highest number.
+func LatestRecords(obs topology.Observation) (latest []Record) {
 	for _, n := range obs.Nodes {
 		for _, name := range n.Terms {
 			switch r, _ := ParseRecord(n.Database, name); {
-			case r.Number > number:
-				number, nodes = r.Number, []string{r.Node}
-			case r.Number == number && !slices.Contains(nodes, r.Node):
-				nodes = append(nodes, r.Node)
+			case len(latest) == 0 || r.Number > latest[0].Number:
+				latest = []Record{r}
+			case r.Number == latest[0].Number && !slices.Contains(latest, r):
+				latest = append(latest, r)
 			}
 		}
+	}
+	return latest
+}
+
+// Latest returns the nodes in the LatestRecords.
+func Latest(obs topology.Observation) (nodes []string) {
+	for _, r := range LatestRecords(obs) {
+		nodes = append(nodes, r.Node)
 	}
 	return nodes
 }
