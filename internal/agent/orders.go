@@ -8,6 +8,7 @@ import (
 	"healer/config"
 	"healer/control"
 	"healer/detector"
+	"healer/internal/workflow/member"
 	"healer/planner"
 )
 
@@ -76,13 +77,14 @@ func (ord *orders) adviceOnly() bool {
 
 // policy returns what operators currently allow.
 func (ord *orders) policy() planner.Policy {
-	p := planner.Policy{
-		Mode: planner.Mode(ord.cfg.Mode), Quorum: planner.Quorum(ord.cfg.Detection.Quorum),
-		Witnesses: len(ord.cfg.Witnesses), Rows: ord.cfg.Recovery.Fallback == config.CarryRows,
-		Readmit: ord.cfg.Recovery.Readmit == config.ReadmitByAgents, HealLinks: ord.cfg.HealsLinks(),
-		Rebuild: ord.cfg.Recovery.Rebuild == config.ReadmitByAgents, RebuildAfter: ord.cfg.Recovery.RebuildAfter,
-		OneWriter: ord.cfg.Writers == config.WritersPrimary,
-	}
+	p := member.Allowed(ord.cfg)
+	p.Mode = planner.Mode(ord.cfg.Mode)
+	p.Witnesses = len(ord.cfg.Witnesses)
+	p.Rows = ord.cfg.Recovery.Fallback == config.CarryRows
+	p.Readmit = ord.cfg.Recovery.Readmit == config.ReadmitByAgents
+	p.HealLinks = ord.cfg.HealsLinks()
+	p.Rebuild = ord.cfg.Recovery.Rebuild == config.ReadmitByAgents
+	p.RebuildAfter = ord.cfg.Recovery.RebuildAfter
 	if ord.adviceOnly() {
 		p.Mode, p.Capped = planner.ModeAdvise, adviceOnlyText
 	}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"healer/config"
 	"healer/internal/data/repair/repairs"
+	"healer/internal/workflow/member"
 	"healer/internal/workflow/recovery"
 	"healer/planner"
 	"healer/topology"
@@ -12,6 +14,7 @@ import (
 
 // Rows makes a recovery close its gaps by copying rows, even if a slot still has the transactions.
 type Rows struct {
+	Config *config.Config
 	// Among are the survivors that take part.
 	Among []string
 	// Repair authorizes the writes and saves the replaced rows. Compare runs the comparisons.
@@ -38,7 +41,10 @@ func (r *Rows) plan(t planner.Trigger, obs topology.Observation) (planner.Plan, 
 			return s.Kind == topology.SlotRecovery || s.Kind == topology.SlotClone
 		})
 	}
-	return planner.Make(t, obs, planner.Policy{Mode: planner.ModeAuto, Rows: true})
+	policy := member.Allowed(r.Config)
+	policy.Rows = true
+	policy.Quorum = "" // the operator has chosen who takes part
+	return planner.Make(t, obs, policy)
 }
 
 // CompareTables runs only the comparison with which the job would begin. It changes nothing beyond what job.Rows.Compare does.

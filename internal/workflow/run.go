@@ -201,12 +201,11 @@ func (r *run) workflow() step.Workflow {
 }
 
 func (r *run) recovery() *recovery.Run {
-	o := recovery.Options{Server: r.job.Trigger.Memory.Server(), DrainLimit: r.Config.Recovery.DrainTimeout}
+	o := recovery.Options{Server: r.job.Trigger.Memory.Server(), DrainLimit: r.Config.Recovery.DrainTimeout, OneWriter: r.Config.Writers == config.WritersPrimary}
 	if r.job.Rows != nil {
 		o.Compare = r.job.Rows.Compare
 	} else {
 		o.Rows = r.job.Policy().Rows
-		o.OneWriter = r.job.Policy().OneWriter
 	}
 	return recovery.New(r.Engine, r.gaps(), r.waiter, o)
 }

@@ -20,6 +20,7 @@ import (
 	"healer/internal/command/meter"
 	"healer/internal/command/reach"
 	"healer/internal/workflow"
+	"healer/internal/workflow/member"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
@@ -181,10 +182,10 @@ func (m *cluster) prepare(ctx context.Context, o order) (*ran, error) {
 
 // policy allows everything, because the user has approved it by running the command.
 func (m *cluster) policy(o order) planner.Policy {
-	return planner.Policy{
-		Mode: planner.ModeAuto, Quorum: planner.Quorum(m.Config.Detection.Quorum), Only: o.part,
-		Rows: o.rows || m.Config.Recovery.Fallback == config.CarryRows, OneWriter: m.Config.Writers == config.WritersPrimary,
-	}
+	p := member.Allowed(m.Config)
+	p.Only = o.part
+	p.Rows = o.rows || m.Config.Recovery.Fallback == config.CarryRows
+	return p
 }
 
 // agentsSay returns a refusal if running agents would work against this recovery.

@@ -9,6 +9,7 @@ import (
 	"healer/internal/command/reach"
 	"healer/internal/primary/term"
 	"healer/internal/workflow"
+	"healer/internal/workflow/member"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
@@ -256,7 +257,7 @@ func (m *observed) takesBack(ctx context.Context, node string) *topology.Fault {
 			"the others are fenced off from %s, which does not answer (%s)", node, f.Problem)
 	}
 	t := planner.Trigger{Kind: planner.Rejoin, Node: node, Incarnation: "uninstall"}
-	p, refusal, err := workflow.Plan(ctx, m.Engine, t, m.seen, planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(m.Config.Detection.Quorum)})
+	p, refusal, err := workflow.Plan(ctx, m.Engine, t, m.seen, member.Allowed(m.Config))
 	switch {
 	case err != nil:
 		return refuse("not_readable", node, "see what it says, and try again", "%s cannot be judged: %w", node, err)

@@ -31,7 +31,7 @@ func (m *comparison) fencedOff(origin string) error {
 // carryRows plans and runs the recovery of a lost node by rows, with the command's options for the comparison.
 // The report is nil if nothing was compared.
 func (m *comparison) carryRows(ctx context.Context, origin string, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
-	job, refusal := (&workflow.Rows{Among: m.group.Names(), Repair: m.repair}).Job(origin, m.group.Seen)
+	job, refusal := (&workflow.Rows{Config: m.Config, Among: m.group.Names(), Repair: m.repair}).Job(origin, m.group.Seen)
 	if refusal != nil {
 		return m.refuseRows(ctx, planner.Plan{}, refusal, tables, o)
 	}

@@ -14,9 +14,10 @@ import (
 	"healer/topology"
 )
 
-// Allowed returns the policy for a plan that is already approved, for example by an operator's command.
+// Allowed returns the policy for a plan that is already approved, for example by an operator's command. Every other policy begins
+// with this one, so that no plan ignores who may write.
 func Allowed(c *config.Config) planner.Policy {
-	return planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(c.Detection.Quorum)}
+	return planner.Policy{Mode: planner.ModeAuto, Quorum: planner.Quorum(c.Detection.Quorum), OneWriter: c.Writers == config.WritersPrimary}
 }
 
 // Refused converts a refusal to an error with a hint. If its cause may be temporary, the error makes the running plan yield

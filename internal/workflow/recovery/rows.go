@@ -13,6 +13,7 @@ import (
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/mesh"
+	"healer/internal/primary/term"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
@@ -154,6 +155,7 @@ func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *gap.Laggard)
 	}
 	res, err := r.options.Compare(ctx, scope.group, rowsync.Tables(scope.specs...), rowsync.Mode{Permit: r.Repair, Options: rowsync.Options{
 		Cluster: p.Cluster, Repair: true, Contested: resolution == conflict.Stop, Deleted: known, Strict: r.Repair.Automatic(),
+		Source:    sourceAgainstTails(p, r.trusted(p.Survivors), term.Latest(r.Observation())),
 		Repairing: step.MarkUnsent(r.engine, p),
 		Barrier:   r.waiter.Barrier(wait.Options{Nodes: p.Survivors, CompareLater: true}, scope.group.Links),
 	}})

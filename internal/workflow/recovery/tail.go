@@ -69,3 +69,17 @@ func (r *Run) trusted(survivors []string) []string {
 	}
 	return rest
 }
+
+// sourceAgainstTails returns the survivor whose rows win when whole tables are compared; empty if all survivors are trusted. It
+// prefers the primary, which is the first to have what clients write meanwhile.
+func sourceAgainstTails(p planner.Plan, trusted, primaries []string) string {
+	if len(trusted) == len(p.Survivors) {
+		return ""
+	}
+	for _, node := range slices.Concat(primaries, trusted) {
+		if _, lags := p.Lane(node); !lags && slices.Contains(trusted, node) {
+			return node
+		}
+	}
+	return ""
+}
