@@ -140,6 +140,9 @@ func doctors() map[string]func(r *check.Run, words []string) {
 				x.Skewed = w[1:]
 			case "rewritten":
 				x.Rewritten = w[1]
+			case "healing":
+				x.Healing = time.Duration(number(w[1])) * time.Millisecond
+				x.Until = x.Healing + time.Second
 			case "spares":
 				x.Spares = true
 			case "costs_majority":

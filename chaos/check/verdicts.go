@@ -37,13 +37,24 @@ func majority(f *facts) (found []string) {
 		for _, e := range f.Events {
 			at, known := f.at(e)
 			acts := e.Kind() == events.NodeFailed || e.Kind() == events.RecoveryStarted || e.Kind() == events.SlotReleased
-			if known && acts && at > x.from+leeway && at < x.until {
+			if known && acts && at > x.from+leeway && at < f.certainUntil(x) {
 				found = append(found, fmt.Sprintf("%s of %s at %s, while %s cost the majority from %s to %s",
 					e.Kind(), e.Subject, at.Round(time.Millisecond), x.what, x.from.Round(time.Millisecond), x.until.Round(time.Millisecond)))
 			}
 		}
 	}
 	return found
+}
+
+// certainUntil returns when the healing began that has brought the majority back. An agent votes before it is seen to have started.
+func (f *facts) certainUntil(m minority) time.Duration {
+	until := m.until
+	for _, x := range f.Faults {
+		if x.Healing > 0 && m.until <= x.Until+seam {
+			until = min(until, x.Healing)
+		}
+	}
+	return until
 }
 
 // minority is a time without a majority.

@@ -15,6 +15,8 @@ type FaultRecord struct {
 	Note  string        `json:"note,omitempty"`
 	// Made is when its injection had ended.
 	Made time.Duration `json:"made,omitempty"`
+	// Healing is when its healing began. Its effect ends at some time between that and Until.
+	Healing time.Duration `json:"healing,omitempty"`
 
 	// Lost are the nodes whose servers a majority of the agents could not reach because
 	// of it: a verdict of failed is right for these.

@@ -171,12 +171,14 @@ func (t *timeline) claim(s *struck) bool {
 func (t *timeline) end(ctx context.Context, s *struck) {
 	ctx, cancel := context.WithTimeout(ctx, healLimit)
 	defer cancel()
+	began := time.Since(t.start)
 	err := s.made.Heal(ctx)
 	if err != nil {
 		t.trouble(err)
 		return
 	}
 	t.mu.Lock()
+	s.record.Healing = began
 	s.record.Until = time.Since(t.start)
 	delete(t.active, s)
 	t.harmLocked()
