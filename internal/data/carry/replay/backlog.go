@@ -193,10 +193,11 @@ func (l *backlogPass) subscribed(ctx context.Context, rel *wal.Relation) (*apply
 // the target after the list was read, and ignoring it would lose its changes.
 func (l *backlogPass) confirmUnsubscribed(ctx context.Context, f *relation) error {
 	name := f.named.Table
-	if l.journaled() || l.tables[name] || l.unsubscribed[name] || f.now != nil && f.now.Dropped {
+	if l.journaled() && !l.tx.apply || l.tables[name] || l.unsubscribed[name] || f.now != nil && f.now.Dropped {
 		return nil
 	}
-	if _, err := l.catalog(ctx, name); err != nil { // caches the table: a later rename makes it count as missing
+	// This caches the table, so one that appears later counts as missing. With a journal, learn does the rest.
+	if _, err := l.catalog(ctx, name); err != nil || l.journaled() {
 		return err
 	}
 	subscribed, err := l.calls.Subscribed(ctx, name)

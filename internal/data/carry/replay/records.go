@@ -37,9 +37,10 @@ func (r *replay) record(ctx context.Context, m *wal.Change) error {
 	return r.target.Record(ctx, m.New)
 }
 
-// learn adds a table to the set of subscribed tables if a journal record has added it to the subscription or renamed it.
+// learn adds a table to the set of subscribed tables if a journal record has added it to the subscription or renamed it. That
+// record need not be in this stream: an earlier pass or another link may have brought it.
 func (r *replay) learn(ctx context.Context, name topology.TableName) error {
-	if r.tables[name] || !r.journaled() || !r.recorded && !r.tx.apply {
+	if r.tables[name] || !r.journaled() {
 		return nil
 	}
 	subscribed, err := r.target.Subscribed(ctx, name)

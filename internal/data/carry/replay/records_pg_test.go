@@ -1,12 +1,16 @@
 package replay
 
 import (
+	"context"
 	"testing"
 
+	"healer/internal/data/carry/apply"
 	"healer/internal/data/migration/journal"
 	"healer/internal/data/migration/journal/journaltest"
+	"healer/internal/data/server/wal"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/topology"
 )
 
 // recordedMigrations are transactions. Each has rows in the shape before a schema change, or after it.
@@ -67,5 +71,34 @@ func TestRecordedMigrationsAreReplayed(t *testing.T) {
 				t.Errorf("the comparison has found %+v, want 3 differing rows", found)
 			}
 		})
+	}
+}
+
+// A later pass over a backlog begins after the record that has made a table, and may first meet a change that it need not apply.
+func TestBacklogFillsATableThatIsNewerThanItsList(t *testing.T) {
+	t.Parallel()
+	l := newLabWith(t, localpg.Options{Nodes: 3, Links: true}, func(l *lab) {
+		journaltest.Connect(l.Lab, "postgres", journal.Settings{Record: true}, false)
+	})
+	l.Exec("n1", `create table review (id int primary key)`)
+	from := l.lsn("n1", `select lsn::text from pg_create_logical_replication_slot('backlog', 'pgoutput')`)
+	l.Exec("n1", `insert into review values (1)`)
+	l.CaughtUp("n1", "n2")
+	sub := localpg.SubscriptionName("n2", "n1")
+	l.Exec("n2", `alter subscription `+sub+` disable`)
+	l.eventually("the apply worker ends", func() bool {
+		return l.Text("n2", `select count(pid)::text from pg_stat_subscription where subname = '`+sub+`'`) == "0"
+	})
+	l.Exec("n1", `insert into review values (2)`)
+
+	s, err := apply.NewSession(l.Context(), l.connect("n2", ""), l.targetOf("n2"))
+	l.Must(err)
+	_, err = Stored(l.Context(), s, Gap{Origin: "n1", Tables: l.tables}, from, func(ctx context.Context, from topology.LSN) (*wal.Stream, error) {
+		return wal.OpenNext(ctx, l.connect("n1", "replication=database"), from,
+			wal.StreamOptions{Node: "n1", Slot: "backlog", Publications: []string{localpg.Publication}, Until: l.flushed("n1")})
+	})
+	l.Must(err)
+	if got := l.Text("n2", `select count(*)::text from review`); got != "2" {
+		t.Errorf("n2 has %s of the 2 rows", got)
 	}
 }

@@ -346,7 +346,10 @@ func (r *replay) binding(ctx context.Context, f *relation) (*apply.Table, error)
 	if err := r.learn(ctx, f.named.Table); err != nil {
 		return nil, err
 	}
-	if f.bound = true; !r.tables[f.named.Table] {
+	f.bound = true
+	if !r.tables[f.named.Table] {
+		// Another link may yet make the table, so the first change to be applied has to look again. With a follower, place sees to that.
+		f.skipped = r.journaled() && !r.tx.apply && r.follower == nil
 		return f.table, nil
 	}
 	b, err := r.bind(ctx, f.named)
