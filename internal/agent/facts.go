@@ -115,6 +115,16 @@ func (f *facts) readCollations(ctx context.Context, n topology.NodeState) (again
 	return began.Add(collationsEvery)
 }
 
+// missingTables returns the subscribers in the last result of readUnreceived.
+func (f *facts) missingTables() (nodes []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, u := range f.unreceived {
+		nodes = append(nodes, u.To)
+	}
+	return nodes
+}
+
 // readUnreceived finds the tables that a subscription does not receive. It reads them after a catalog has changed, and
 // repeatedly for as long as there are such tables.
 func (f *facts) readUnreceived(ctx context.Context, obs topology.Observation, changed bool) {

@@ -195,6 +195,7 @@ func (r *roleDriver) input() role.Input {
 		unapplied := f.Cause.Kind == topology.CauseApplyError && in.World.Now.Sub(f.Since) >= applyTurn
 		return f.Provider == r.node && !linkheal.Outdated(f) && (f.Cause.Kind == topology.CauseSchema || unapplied)
 	})
+	in.MissTables = o.facts.missingTables()
 	s := o.sight()
 	in.Probes = role.Probes{Server: s.Server(), Unwell: s.Unwell(), Absent: s.Absent(), Unanswered: s.Unanswered()}
 	in.Policy, in.Busy = r.policy(o.cfg), r.stores.Busy()

@@ -23,6 +23,8 @@ type Input struct {
 	Balancers Balancers
 	// SchemaStopsLinks is set if a subscription to this node has stopped at a change that may need a migration.
 	SchemaStopsLinks bool
+	// MissTables are the nodes with a subscription that drops the changes of some published table.
+	MissTables []string
 	// Busy is set if the primary commits faster than the own node can flush each commit.
 	Busy bool
 	// Stopping is set once the agent has been told to stop.

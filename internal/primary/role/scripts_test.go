@@ -269,6 +269,20 @@ var scripts = []script{
 		n1.in.World.Flows = topology.Flows{{Provider: "n1", Subscriber: "n2", State: topology.FlowFailing}, {Provider: "n1", Subscriber: "n3", State: topology.FlowFailing}}
 		w.expect("its session is gone", w.within(5*second, func() bool { return len(n1.waiting) == 0 }))
 	}},
+	{"a node that misses a table is passed over", strict, func(w *world, n1, n2, n3 *node) {
+		n2.in.MissTables = []string{"n2"}
+		w.pass(2 * second)
+		w.quiesce()
+		n1.crash()
+		w.movesFrom(n1)
+		w.expect("n3 has the role", w.holder() == n3)
+	}},
+	{"if all followers miss a table, one of them takes over", strict, func(w *world, n1, n2, n3 *node) {
+		n2.in.MissTables, n3.in.MissTables = []string{"n2", "n3"}, []string{"n2", "n3"}
+		w.pass(2 * second)
+		n1.crash()
+		w.movesFrom(n1)
+	}},
 	{"settings leave with their keys", strict, func(w *world, _, n2, _ *node) {
 		w.policy.OneWriter, w.policy.Quorum = false, false
 		w.expect("n2 has none", w.within(3*second, func() bool { return !n2.readOnly && n2.setting == "" }))

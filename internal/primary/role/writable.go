@@ -158,5 +158,14 @@ func (s *step) whyUnfit() string {
 	if s.tenure != nil {
 		return cmp.Or(w.apart, unverified)
 	}
-	return cmp.Or(unless(!s.maintained(), "it is under maintenance"), w.apart, s.refusal(), w.unswitched, w.noQuorum, unverified)
+	return cmp.Or(unless(!s.maintained(), "it is under maintenance"), w.apart, s.refusal(), w.unswitched, w.noQuorum, unverified, s.missesTables())
+}
+
+// missesTables counts only while a better successor exists, because all followers miss a table for a while if no trigger has recorded it.
+func (s *step) missesTables() string {
+	if !s.Policy.OneWriter || s.forced() || !slices.Contains(s.MissTables, s.node) {
+		return ""
+	}
+	better := without(without(s.View.Fit, s.MissTables...), s.View.Served.Node)
+	return unless(len(better) == 0, "it does not receive all tables ("+topology.FindingUnreceived+")")
 }
