@@ -158,9 +158,25 @@ func Empty(ctx context.Context, s *postgres.Server, tables []string) (err error)
 		return err
 	}
 	if err = writeAs(ctx, p.to, origin(s, 0)); err == nil {
-		err = run(ctx, p.to, "SELECT pg_replication_origin_xact_setup('0/1', now()); TRUNCATE "+strings.Join(tables, ", "))
+		err = truncate(ctx, p.to, tables)
 	}
 	return errors.Join(postgres.Wrap(s.Name(), err), p.close(ctx, s, 0))
+}
+
+const withoutTruncateSQL = `SELECT string_agg(rel, ', ') FROM unnest($1::text[]) rel
+	WHERE NOT has_table_privilege(rel, 'TRUNCATE')`
+
+// truncate takes the privilege for one transaction where an owner has revoked its own, as it may for an append-only table.
+func truncate(ctx context.Context, conn *pgconn.PgConn, tables []string) error {
+	got, err := db.Query(ctx, conn, withoutTruncateSQL, db.TextArray(tables))
+	if err != nil {
+		return err
+	}
+	sql := "TRUNCATE " + strings.Join(tables, ", ")
+	if revoked := got[0][0]; revoked != nil {
+		sql = fmt.Sprintf("GRANT TRUNCATE ON %[1]s TO CURRENT_USER; %[2]s; REVOKE TRUNCATE ON %[1]s FROM CURRENT_USER", revoked, sql)
+	}
+	return run(ctx, conn, "SELECT pg_replication_origin_xact_setup('0/1', now()); "+sql)
 }
 
 // close ends a job's sessions and drops its origin.

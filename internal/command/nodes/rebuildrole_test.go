@@ -64,9 +64,13 @@ func TestRebuildByTheDocumentedRole(t *testing.T) {
 	for _, n := range l.Mesh.Names() {
 		l.Exec(n, `GRANT pg_create_subscription TO healer`)
 	}
+	l.Exec("n1", `REVOKE TRUNCATE ON note FROM app`)
 	var d rebuiltDoc
 	l.ok(&d, "rebuild", "n1", "--wipe", "--yes")
 	l.event(events.NodeRejoined)
+	if pgtest.Value[bool](l.Lab, "n1", `SELECT has_table_privilege('healer', 'note', 'TRUNCATE')`) {
+		t.Error("Healer's role has kept the privilege to empty an append-only table")
+	}
 	for _, n := range l.Mesh.Names() {
 		l.Exec(n, `INSERT INTO note VALUES (`+n[1:]+`, 'after')`)
 		l.Exec(n, `INSERT INTO bill (what) VALUES ('after')`)

@@ -58,6 +58,13 @@ func TestTriggersDoNoHarm(t *testing.T) {
 		l.migrate("CREATE TABLE part (); CREATE TABLE whole (p part); GRANT SELECT ON first TO reader", "DROP TABLE part, whole", "DROP OWNED BY reader")
 		l.expect("n2", "SELECT to_regclass('whole') IS NULL AND NOT has_table_privilege('reader', 'first', 'SELECT')", "true")
 	})
+	t.Run("an append-only table gets the values of a new column", func(t *testing.T) {
+		l := mesh.with(t)
+		l.migrate("SET ROLE app; CREATE TABLE entry (id int PRIMARY KEY); INSERT INTO entry VALUES (1); REVOKE UPDATE, DELETE ON entry FROM app",
+			"SET ROLE app; ALTER TABLE entry ADD token uuid DEFAULT gen_random_uuid()")
+		l.expect("n2", "SELECT token FROM entry", l.Text("n1", "SELECT token::text FROM entry"))
+		l.expect("n2", "SELECT has_table_privilege('app', 'entry', 'DELETE')", "false")
+	})
 	t.Run("another publication is not the mesh's", func(t *testing.T) {
 		l := mesh.with(t)
 		l.Everywhere("CREATE PUBLICATION capture FOR ALL TABLES WITH (publish_via_partition_root = true)")
@@ -88,6 +95,14 @@ func TestWorkersBypassRowSecurityOnlyForTrustedOwners(t *testing.T) {
 		t.Error("the owner reads past its policy on n2")
 	}
 	trusting("false")
+}
+
+func TestRoleDropsWhatItOwns(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := superusers(t)
+	l.migrate("CREATE TABLE note (id int); ALTER TABLE note OWNER TO reader", "SET ROLE reader; DROP OWNED BY reader")
+	l.expect("n2", "SELECT to_regclass('note') IS NULL", "true")
 }
 
 func TestEventTriggersOfTheApplication(t *testing.T) {

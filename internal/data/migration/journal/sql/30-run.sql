@@ -26,7 +26,7 @@ BEGIN
 		ALTER FUNCTION %1$s OWNER TO %2$I$made$, once, role);
 	RETURN QUERY EXECUTE format('SELECT * FROM %s($1, $2, $3)', once) USING statement, settings, query;
 	PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
-	EXECUTE format('DROP FUNCTION %s(text, jsonb, boolean)', once);
+	EXECUTE format('DROP FUNCTION IF EXISTS %s(text, jsonb, boolean)', once); -- a role's DROP OWNED takes it along
 END $$;
 
 -- Whether statements of a role may run on behalf of a subscription. The rule is PostgreSQL's own for rows: its owner must be able to
@@ -36,16 +36,26 @@ CREATE OR REPLACE FUNCTION healer_ddl.may_become(role text, caller name DEFAULT 
 		WHERE pg_has_role(s.owner, r.oid, 'SET') AND (caller IS NULL OR pg_has_role(caller, s.owner, 'USAGE')))
 $$;
 
--- Runs a statement on all rows of a table as its owner, whom no policy may keep from any.
+-- Runs a statement on all rows of a table as its owner, whom no policy may keep from any. The owner of an append-only table has
+-- revoked its own privileges, and gets them for this statement. Those that it has on some columns are left, since REVOKE would take these too.
 CREATE OR REPLACE FUNCTION healer_ddl.run_as_owner(rel regclass, statement text, query boolean) RETURNS SETOF text LANGUAGE plpgsql AS $$
 DECLARE
 	t record;
+	revoked text;
 BEGIN
 	SELECT pg_get_userbyid(relowner) AS owner, relforcerowsecurity AS forced INTO t FROM pg_class WHERE oid = rel;
+	SELECT string_agg(p, ', ') INTO revoked FROM unnest(CASE WHEN query THEN '{SELECT}' ELSE '{SELECT,INSERT,DELETE}'::text[] END) p
+	WHERE NOT CASE p WHEN 'DELETE' THEN has_table_privilege(t.owner, rel, p) ELSE has_any_column_privilege(t.owner, rel, p) END;
+	IF revoked IS NOT NULL THEN
+		EXECUTE format('GRANT %s ON %s TO %I', revoked, rel, t.owner);
+	END IF;
 	IF t.forced THEN
 		EXECUTE format('ALTER TABLE ONLY %s NO FORCE ROW LEVEL SECURITY', rel);
 	END IF;
 	RETURN QUERY SELECT * FROM healer_ddl.run(t.owner, statement, query => query);
+	IF revoked IS NOT NULL THEN
+		EXECUTE format('REVOKE %s ON %s FROM %I', revoked, rel, t.owner);
+	END IF;
 	IF t.forced THEN
 		EXECUTE format('ALTER TABLE ONLY %s FORCE ROW LEVEL SECURITY', rel);
 	END IF;
