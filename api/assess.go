@@ -195,7 +195,7 @@ func subscriptionReasons(n Node) (out []Reason) {
 			out = append(out, degraded(absence(sub.Provider), "%s: fenced off from %s", n.Name, sub.Provider))
 		case sub.RelayedVia != "": // its link says so
 		case sub.TakenOver != "":
-			out = append(out, degraded(sub.TakenOver+"/"+link, "%s: the link from %s is being healed (%s)", n.Name, sub.Provider, sub.TakenOver))
+			out = append(out, degraded(sub.TakenOver+"/"+link, "%s: the link from %s is being healed", n.Name, sub.Provider))
 		case !sub.Enabled && n.Joining && sub.Provider != "":
 			out = append(out, degraded(absence(n.Name), "%s: does not read from %s until it is readmitted or rebuilt", n.Name, sub.Provider))
 		case !sub.Enabled:

@@ -83,10 +83,20 @@ func (r *filling) output(cmd *exec.Cmd) (string, error) {
 	if err != nil {
 		return "", &topology.Fault{
 			Code: "pg_dump", Node: r.source, Hint: "see that its role may read the schema, or make the tables by hand: --schema-prepared",
-			Err: fmt.Errorf("%s: %w: %w", filepath.Base(cmd.Path), err, LastLine(said.String())),
+			Err: fmt.Errorf("%s: %w: %s", filepath.Base(cmd.Path), err, firstError(said.String())),
 		}
 	}
 	return string(out), nil
+}
+
+// firstError returns the line that says why a program of PostgreSQL has failed. Details and hints follow it.
+func firstError(stderr string) string {
+	for line := range strings.Lines(stderr) {
+		if strings.Contains(line, ": error: ") {
+			return strings.TrimSpace(line)
+		}
+	}
+	return LastLine(stderr).Error()
 }
 
 // publicationEntries selects the publication entries from an archive's table of contents, because the mesh needs them before
