@@ -190,7 +190,7 @@ chaos: build postgres ## Break real clusters on purpose for a while, and judge t
 	bin/healer chaos soak --primary --commit quorum --nodes 3 --runs 2 --seed 2 --reduce 0 --keep bench/out/chaos
 
 CHAOS_FILES := deployed-under-conflicts killed-with-a-gap subscribed-anew-before-the-return reinserted-while-healing reinserted-after-its-lane restored-from-a-backup standby-without-the-last-transactions silent-changes rewritten-in-the-gap renamed-in-the-gap \
-	handed-over-beside-a-laggard unsent-transfers-return stalled-in-a-pause confirmer-is-away tail-reaches-a-late-node
+	handed-over-beside-a-laggard unsent-transfers-return stalled-in-a-pause confirmer-is-away tail-reaches-a-late-node stores-are-lost
 
 # Hours: each run takes some 10 s. Results are added to what is there.
 .PHONY: chaos-soak

@@ -15,22 +15,36 @@ const NativeOnly = "it is offered only with PostgreSQL's own replication"
 // link is a peer that can confirm a node's commits.
 type link struct {
 	peer string
+	// slot is empty if the peer has none, or nobody knows which it is.
 	slot topology.Slot
 	// application is the peer's application_name. If the peer is unreachable, the slot's name is used and guessed is set.
 	application string
 	guessed     bool
 }
 
-// links returns a link for each peer that has a slot on the node, in the order of the nodes.
+// links returns a link for each peer in the node's mesh, in the order of the nodes. Only a subscriber can tell whose a slot is, so an
+// agent that has lost its data directory finds no slot of a peer that is down. That peer still counts for a majority.
 func links(n topology.NodeState, obs topology.Observation) []link {
 	out := make([]link, 0, len(obs.Nodes))
 	for _, peer := range obs.Nodes {
 		slot, has := n.Slot(topology.SlotMesh, peer.Name, "")
-		if sub, reads := peer.From(n.Name); has {
-			out = append(out, link{peer: peer.Name, slot: slot, application: cmp.Or(sub.Application, sub.Name, slot.Name), guessed: !reads})
+		if !has && !maySubscribe(n, peer.Name) {
+			continue
 		}
+		sub, reads := peer.From(n.Name)
+		application := cmp.Or(sub.Application, sub.Name, slot.Name)
+		if application == "" {
+			application = topology.MeshSlotName(n.Database, n.Name, peer.Name)
+		}
+		out = append(out, link{peer: peer.Name, slot: slot, application: application, guessed: !reads})
 	}
 	return out
+}
+
+func maySubscribe(n topology.NodeState, provider string) bool {
+	_, reads := n.From(provider)
+	_, unknown := n.UnknownTo(provider)
+	return reads || unknown
 }
 
 // Strangers returns the names in a node's setting that match no subscription of the mesh, such as those of physical standbys.
@@ -106,10 +120,10 @@ func caughtUp(q topology.Quorum, lost string, obs topology.Observation) bool {
 // Wanted returns the setting under which the node and the confirming peers together form a majority. A peer that is being rebuilt
 // does not count, because it has no complete copy yet.
 func Wanted(n topology.NodeState, obs topology.Observation) Names {
-	return wantedWithout(n, obs, func(string) bool { return false })
+	return wantedWithout(n, obs, func(link) bool { return false })
 }
 
-func wantedWithout(n topology.NodeState, obs topology.Observation, leftOut func(peer string) bool) (names Names) {
+func wantedWithout(n topology.NodeState, obs topology.Observation, leftOut func(link) bool) (names Names) {
 	listed, all := ByNode(n.StandbyNames), links(n, obs)
 	strangers, peers := listed.strangers(all), 0
 	for _, l := range all {
@@ -121,7 +135,7 @@ func wantedWithout(n topology.NodeState, obs topology.Observation, leftOut func(
 			name, strangers = strangers[0], strangers[1:]
 		}
 		peers++
-		if !leftOut(l.peer) && !slices.Contains(names.List, name) {
+		if !leftOut(l) && !slices.Contains(names.List, name) {
 			names.List = append(names.List, name)
 		}
 	}
@@ -195,6 +209,8 @@ func lacking(n topology.NodeState, obs topology.Observation, flows topology.Flow
 			missing = append(missing, l.peer+" is down")
 		case whyNot(l.peer) != "":
 			missing = append(missing, whyNot(l.peer))
+		case l.slot.Name == "":
+			missing = append(missing, l.peer+" has no replication slot")
 		case flow.State.Stopped():
 			missing = append(missing, "the link to "+l.peer+" has stopped")
 		case !l.guessed && !sub.Enabled && (!sub.TakenOver() || sub.Relayed()):

@@ -72,11 +72,13 @@ func TestWantedSetting(t *testing.T) {
 		has, want string
 		change    func(topology.Observation)
 	}{
-		"three nodes":        {3, "", both, func(topology.Observation) {}},
-		"five nodes":         {5, both, `ANY 2 ("n2_from_n1", "n3_from_n1", "n4_from_n1", "n5_from_n1")`, func(topology.Observation) {}},
-		"a name of its own":  {3, both, renamed, func(o topology.Observation) { o.Nodes[2].Subscriptions[0].Application = "east" }},
-		"a lost node stays":  {3, renamed, renamed, func(o topology.Observation) { lose(o, 2) }},
-		"a dropped one goes": {3, both, `ANY 1 ("n2_from_n1")`, func(o topology.Observation) { o.Nodes[0].Slots = o.Nodes[0].Slots[:1] }},
+		"three nodes":       {3, "", both, func(topology.Observation) {}},
+		"five nodes":        {5, both, `ANY 2 ("n2_from_n1", "n3_from_n1", "n4_from_n1", "n5_from_n1")`, func(topology.Observation) {}},
+		"a name of its own": {3, both, renamed, func(o topology.Observation) { o.Nodes[2].Subscriptions[0].Application = "east" }},
+		"a lost node stays": {3, renamed, renamed, func(o topology.Observation) { lose(o, 2) }},
+		"a dropped one goes": {3, both, `ANY 1 ("n2_from_n1")`, func(o topology.Observation) {
+			o.Nodes[0].Slots, o.Nodes[0].Subscriptions = o.Nodes[0].Slots[:1], o.Nodes[0].Subscriptions[:1]
+		}},
 		"one that is filled waits": {4, both, both, func(o topology.Observation) {
 			o.Nodes[0].Bars = []topology.Bar{{Node: "n4", Reason: topology.BarRebuild}}
 		}},
@@ -128,6 +130,42 @@ func TestSurvivorsSettingIsAssumedOfTheLostNode(t *testing.T) {
 	}
 	if quorum.Kept(topology.Quorum{}, "n1", obs) {
 		t.Error("an assumption is no promise")
+	}
+}
+
+// loseUnseen loses a node that the agent has never read, so that its slots seem to be a stranger's.
+func loseUnseen(obs topology.Observation, i int) {
+	lose(obs, i)
+	for _, n := range obs.Nodes {
+		for j, slot := range n.Slots {
+			if slot.To == obs.Nodes[i].Name {
+				n.Slots[j] = topology.Slot{Name: slot.Name, Kind: topology.SlotForeign}
+			}
+		}
+	}
+}
+
+func TestAgentWithoutMemoryKeepsTheMajority(t *testing.T) {
+	obs := mesh(5, "")
+	loseUnseen(obs, 3)
+	loseUnseen(obs, 4)
+	obs.Nodes[0].Subscriptions[3].Provider = ""
+	if got, want := quorum.Confirmers(obs.Nodes[0], obs).String(), `ANY 2 ("n2_from_n1", "n3_from_n1")`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestAgentWithoutMemoryWaitsForAStore(t *testing.T) {
+	for _, setting := range []string{"ANY 1 (n1_from_n3, n2_from_n3)", "ANY 1 (n2_from_n3)"} {
+		obs := mesh(3, "")
+		obs.Nodes[2].StandbyNames = setting
+		loseUnseen(obs, 0)
+		fence(obs, 1)
+		fence(obs, 2)
+		obs.Nodes[2].Subscriptions[0].Stores = []string{"lost"}
+		if why := quorum.Awaited(topology.Quorum{}, "n1", quorum.AllWidened(obs)); !strings.Contains(why, "the agent of n3 must apply its store") {
+			t.Errorf("with %s it waits for %q", setting, why)
+		}
 	}
 }
 

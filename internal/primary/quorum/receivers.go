@@ -41,7 +41,7 @@ func OnReceipt(n topology.NodeState) bool {
 func WithReceivers(names Names, n topology.NodeState, obs topology.Observation) Names {
 	all, connected := Names{Needed: 2*names.Needed - 1, List: slices.Clone(names.List)}, 0
 	for _, l := range links(n, obs) {
-		if obs.Rebuilding(l.peer) || Withheld(n, l.peer, obs) != "" {
+		if obs.Rebuilding(l.peer) || l.unlisted(n, obs) {
 			continue
 		}
 		all.List = append(all.List, term.ReceiverName(l.peer))

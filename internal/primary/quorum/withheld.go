@@ -25,13 +25,17 @@ func Withheld(n topology.NodeState, peer string, obs topology.Observation) strin
 	return ""
 }
 
-// Confirmers is Wanted without the peers that are Withheld.
+// Confirmers is Wanted without the peers that are Withheld or have no slot.
 func Confirmers(n topology.NodeState, obs topology.Observation) Names {
-	names := wantedWithout(n, obs, func(peer string) bool { return Withheld(n, peer, obs) != "" })
+	names := wantedWithout(n, obs, func(l link) bool { return l.unlisted(n, obs) })
 	if names.Needed > 0 && len(names.List) == 0 {
 		names.List = []string{nobody}
 	}
 	return names
+}
+
+func (l link) unlisted(n topology.NodeState, obs topology.Observation) bool {
+	return l.slot.Name == "" || Withheld(n, l.peer, obs) != ""
 }
 
 // Widened returns a node whose list Healer manages, as if no peer were left out. Any peer may have been listed a moment ago, or be

@@ -18,6 +18,8 @@ type disk struct {
 	caughtUp *topology.Identity
 	// stores are keyed by their marks.
 	stores map[string]*store
+	// read has a bit for each server that the agent has ever read. It knows only those servers' slots.
+	read uint
 }
 
 // agent runs the real election and the real role. Its failure detector and its actions are models.

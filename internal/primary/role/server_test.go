@@ -210,6 +210,9 @@ func (w *world) read(host, n *node) topology.NodeState {
 			state.Fences = append(state.Fences, topology.Fence{Subscription: n.name, Origin: peer.name})
 		}
 		state.Subscriptions = append(state.Subscriptions, sub)
+		if host.disk.read>>peer.index&1 == 0 {
+			continue
+		}
 		state.Slots = append(state.Slots, topology.Slot{
 			Name: peer.name, Kind: topology.SlotMesh, To: peer.name, Active: peer.streams(n), Confirmed: topology.LSN(peer.from[n.index].confirmed),
 		})
@@ -219,6 +222,11 @@ func (w *world) read(host, n *node) topology.NodeState {
 
 func (w *world) observe(host *node) topology.Observation {
 	obs := topology.Observation{Nodes: make([]topology.NodeState, len(w.nodes))}
+	for i, n := range w.nodes {
+		if host.reaches(n) {
+			host.disk.read |= 1 << i
+		}
+	}
 	for i, n := range w.nodes {
 		obs.Nodes[i] = w.read(host, n)
 	}

@@ -144,6 +144,15 @@ var storeScripts = []script{
 		w.mend()
 		w.expect("the old primary brings the commits", w.writes(20*second))
 	}},
+	{"agents that have all lost their stores wait for the old primary", storing, func(w *world, n1, n2, n3 *node) {
+		w.onlyStored(n1)
+		n1.lose()
+		w.forget(n2)
+		w.forget(n3)
+		w.expect("nobody serves", !w.writes(15*second))
+		w.mend()
+		w.expect("the old primary brings the commits", w.writes(20*second))
+	}},
 	{"a dead agent keeps no successor away once its node has caught up", storing, func(w *world, n1, _, n3 *node) {
 		n3.agent = nil
 		w.pass(3 * second)
