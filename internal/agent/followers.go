@@ -69,7 +69,7 @@ func (f *followers) linkPlanEnded(p planner.Plan, out executor.Outcome) {
 	if out.State == executor.Failed && !out.Replan {
 		lasting, _ = errors.AsType[*topology.Fault](out.Err)
 	}
-	f.with(func(l *ladder.Ladder) { l.Applied(p.ID, lasting) })
+	f.with(func(l *ladder.Ladder) { l.Applied(p, lasting) })
 }
 
 func (s *scheduler) unblock(ctx context.Context, node string) {

@@ -68,8 +68,7 @@ type Decision struct {
 // Ladder remembers what has been tried. An agent that has lost it begins at the first rung. The zero value is ready for use.
 type Ladder struct {
 	followers map[string]*follower
-	// failed is the plan with which this agent could not apply the transactions, and failure the reason.
-	failed     string
+	// failure is why this agent could not apply the transactions.
 	failure    *topology.Fault
 	rebuilds   planner.Attempts
 	rebuilding bool
@@ -81,6 +80,8 @@ type follower struct {
 	// The node has stood at this LSN of the primary since then, with changes waiting.
 	at    topology.LSN
 	since time.Time
+	// failed is set if this agent could not apply the next transaction either.
+	failed bool
 	// unbuilt is why its last rebuild has failed.
 	unbuilt *topology.Fault
 }
@@ -96,7 +97,7 @@ func (l *Ladder) Step(in Input) (d Decision) {
 	if len(stopped) > 0 {
 		d.Apply = in.apply(stopped)
 	}
-	failed := d.Apply != nil && d.Apply.Refusal == nil && d.Apply.Plan.ID == l.failed
+	failed := d.Apply != nil && d.Apply.Refusal == nil && l.failedOn(stopped)
 	lacks, stood := failed && lacksObject(l.failure), l.stood(in)
 	switch {
 	case in.begun() != "":
@@ -112,6 +113,11 @@ func (l *Ladder) Step(in Input) (d Decision) {
 	}
 	d.CopySchema = !l.rebuilding && (lacks || min(stood, w.Now.Sub(l.rebuilt)) >= SchemaTurn)
 	return d
+}
+
+// failedOn does not ask for the same links as in the failed plan, because after a plan they are seen to stop again one by one.
+func (l *Ladder) failedOn(links topology.Flows) bool {
+	return l.failure != nil && slices.ContainsFunc(links, func(f topology.Flow) bool { return l.follower(f.Subscriber).failed })
 }
 
 // stood is the longest time for which a stopped link from the primary has been standing still.
@@ -134,10 +140,13 @@ func lacksObject(f *topology.Fault) bool {
 }
 
 // Applied takes the outcome of a Decision's Apply. failure is nil unless another try would fail in the same way.
-func (l *Ladder) Applied(plan string, failure *topology.Fault) {
-	l.failed, l.failure = "", nil
+func (l *Ladder) Applied(plan planner.Plan, failure *topology.Fault) {
+	l.failure = nil
 	if failure != nil && !needsPerson(failure) {
-		l.failed, l.failure = plan, failure
+		l.failure = failure
+	}
+	for _, f := range plan.Links {
+		l.follower(f.Subscriber).failed = l.failure != nil
 	}
 }
 
@@ -155,6 +164,7 @@ func (l *Ladder) Rebuilt(node string, failure *topology.Fault, now time.Time) {
 	l.rebuilding = false
 	if failure == nil {
 		l.rebuilt = now
+		l.failure = nil // it may have been this node's alone, so the others get a try of their own
 	}
 }
 
@@ -181,7 +191,7 @@ func (l *Ladder) heldUp(in Input, stopped topology.Flows) (nodes []string) {
 		f := l.follower(n.Name)
 		at := in.progress(n.Name)
 		if at != f.at {
-			f.at, f.since, f.unbuilt = at, time.Time{}, nil
+			*f = follower{at: at}
 		}
 		_, fails := stopped.Of(in.Primary, n.Name)
 		if !fails && !slices.Contains(w.Behind, planner.Direction{Provider: in.Primary, Subscriber: n.Name}) {

@@ -91,7 +91,7 @@ func TestRungs(t *testing.T) {
 		c.change(&in)
 		d := l.Step(in)
 		if d.Apply != nil {
-			l.Applied(d.Apply.Plan.ID, fault("23514"))
+			l.Applied(d.Apply.Plan, fault("23514"))
 		}
 		in.World.Now = in.World.Now.Add(ladder.RebuildAfter)
 		if first, then := summary(d), summary(l.Step(in)); first != c.first || then != c.then {
@@ -112,7 +112,7 @@ func TestOnlyALastingFailureOfTheSameTransactionLeadsToARebuild(t *testing.T) {
 			t.Fatalf("got %q, want %q", got, want)
 		}
 	}
-	plan := l.Step(in).Apply.Plan.ID
+	plan := l.Step(in).Apply.Plan
 	l.Applied(plan, nil)
 	expect("apply")
 	l.Applied(plan, fault("42501"))
@@ -155,13 +155,27 @@ func TestSchemaIsCopiedOnlyIfAnObjectIsMissing(t *testing.T) {
 		in := stuck()
 		in.World.Flows[0].Cause.Kind = topology.CauseSchema
 		first := l.Step(in)
-		l.Applied(first.Apply.Plan.ID, fault(code))
+		l.Applied(first.Apply.Plan, fault(code))
 		in.World.Now = in.World.Now.Add(ladder.RebuildAfter)
 		second := l.Step(in)
 		in.World.Now = in.World.Now.Add(ladder.SchemaTurn)
 		third := l.Step(in)
 		if first.CopySchema || second.CopySchema != missing || third.CopySchema || (second.Rebuild == nil) != missing || (third.Rebuild != nil) != missing {
 			t.Errorf("%s: %+v, then %+v, then %+v", code, first, second, third)
+		}
+	}
+}
+
+func TestAFailureCountsWhileTheLinksStopAgainOneByOne(t *testing.T) {
+	t.Parallel()
+	var l ladder.Ladder
+	in := stuck()
+	both := in.World.Flows
+	l.Applied(l.Step(in).Apply.Plan, fault("table_missing"))
+	for _, flows := range []topology.Flows{both[:1], both[1:], both} {
+		in.World.Flows = flows
+		if d := l.Step(in); d.Apply.Run || !d.CopySchema {
+			t.Errorf("with %v stopped: %q, CopySchema %v", flows, summary(d), d.CopySchema)
 		}
 	}
 }
