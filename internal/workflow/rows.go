@@ -43,7 +43,7 @@ func (r *Rows) plan(t planner.Trigger, obs topology.Observation) (planner.Plan, 
 	}
 	policy := member.Allowed(r.Config)
 	policy.Rows = true
-	policy.Quorum = "" // the operator has chosen who takes part
+	policy.Quorum = "" // an operator's comparison needs no majority of the nodes
 	return planner.Make(t, obs, policy)
 }
 

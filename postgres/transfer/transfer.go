@@ -163,7 +163,7 @@ func Empty(ctx context.Context, s *postgres.Server, tables []string) (err error)
 	return errors.Join(postgres.Wrap(s.Name(), err), p.close(ctx, s, 0))
 }
 
-const withoutTruncateSQL = `SELECT string_agg(rel, ', ') FROM unnest($1::text[]) rel
+const withoutTruncateSQL = `SELECT string_agg(rel, ', ') FROM unnest($1::text[]) listed, regexp_replace(listed, '^\s*only\s+|\s*\*\s*$', '', 'i') rel
 	WHERE NOT has_table_privilege(rel, 'TRUNCATE')`
 
 // truncate takes the privilege for one transaction where an owner has revoked its own, as it may for an append-only table.

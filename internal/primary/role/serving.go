@@ -31,9 +31,9 @@ type tenure struct {
 
 	// serving is the progress in the table for serving. It begins when the takeover is complete.
 	serving progress
-	// record is the mark of this term. number is its number, once the servers have it.
-	record term.Record
-	number uint64
+	// record is the mark of this term. recorded is set once the servers have it.
+	record   term.Record
+	recorded bool
 	// opened is set while the node is meant to have clients. served is set once it has served.
 	opened, served bool
 }
@@ -66,7 +66,7 @@ func (s *step) lead() {
 	}
 	s.answer.Serves = t.win
 	if s.View.Stage != election.Serving {
-		s.do(Action{Kind: Serve, Win: t.win, Term: term.Record{Number: t.number, Node: s.node}})
+		s.do(Action{Kind: Serve, Win: t.win, Term: term.Record{Number: t.record.Number, Node: s.node}})
 		return
 	}
 	t.served, s.forcedUntil = true, time.Time{}
@@ -96,7 +96,7 @@ func (s *step) whyNotServing() string {
 // servers as their commits will; the others get the record meanwhile.
 func (s *step) termRecorded(since time.Time) string {
 	const why = "it is recording its term on the servers"
-	if !s.endsTerms() || s.tenure.number != 0 {
+	if !s.endsTerms() || s.tenure.recorded {
 		return ""
 	}
 	record, known := s.ownRecord()
@@ -112,7 +112,7 @@ func (s *step) termRecorded(since time.Time) string {
 	if !s.storedOnEnough(stored) {
 		return unless(s.tenure.served, why)
 	}
-	s.tenure.number = record.Number
+	s.tenure.recorded = true
 	return ""
 }
 

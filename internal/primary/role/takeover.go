@@ -279,7 +279,10 @@ func (s *step) recordedTerms(since time.Time) (last []term.Record, known bool) {
 		return nil, true
 	}
 	all := s.World.Observation.Names()
-	unread := slices.DeleteFunc(slices.Clone(all), func(node string) bool { return s.observed(node).Reachable })
+	unread := slices.DeleteFunc(slices.Clone(all), func(node string) bool {
+		_, hidden := s.observed(node).Unread()
+		return s.observed(node).Reachable && !hidden
+	})
 	if 2*len(unread) >= len(all) && len(without(unread, s.World.Lost()...)) > 0 && !s.forced() {
 		s.watch(since)
 		return nil, false

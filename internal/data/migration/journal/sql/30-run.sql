@@ -16,6 +16,7 @@ SET extra_float_digits = 3 SET bytea_output = 'hex' SET lc_monetary = 'C' SET xm
 SET default_table_access_method = 'heap' SET check_function_bodies = off SET enable_seqscan = on SET row_security = on AS $$
 DECLARE
 	once text := format('healer_ddl.%I', 'run_' || pg_current_xact_id());
+	made regprocedure;
 BEGIN
 	EXECUTE format($made$
 		CREATE FUNCTION %1$s(statement text, settings jsonb, query boolean) RETURNS SETOF text LANGUAGE plpgsql SECURITY DEFINER
@@ -24,9 +25,12 @@ BEGIN
 			IF query THEN RETURN QUERY EXECUTE statement; ELSE EXECUTE statement; END IF;
 		END';
 		ALTER FUNCTION %1$s OWNER TO %2$I$made$, once, role);
+	made := once || '(text, jsonb, boolean)';
 	RETURN QUERY EXECUTE format('SELECT * FROM %s($1, $2, $3)', once) USING statement, settings, query;
 	PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
-	EXECUTE format('DROP FUNCTION IF EXISTS %s(text, jsonb, boolean)', once); -- a role's DROP OWNED takes it along
+	IF EXISTS (SELECT FROM pg_proc WHERE oid = made) THEN -- the statement may have renamed it, and DROP OWNED takes it along
+		EXECUTE format('DROP FUNCTION %s', made);
+	END IF;
 END $$;
 
 -- Whether statements of a role may run on behalf of a subscription. The rule is PostgreSQL's own for rows: its owner must be able to
