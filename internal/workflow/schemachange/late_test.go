@@ -188,3 +188,25 @@ func TestEarlyRowsAreNotConvertedTwice(t *testing.T) {
 	l.synced()
 	l.all(`SELECT id, x FROM a`, "(1,100)(2,200)(3,300)(9,500)")
 }
+
+// n3 has the conversion, gets a late row of n2, and writes it again. That reaches n1 first, where it looks like a new price.
+func TestLateValueThatOvertakesItsRowIsConverted(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := crossed(t, false, crossing{table: "a", late: `SELECT`})
+	l.Must(l.Mesh.Follow(l.Context(), "n2", "n1", false))
+	l.Must(l.Mesh.Follow(l.Context(), "n1", "n2", false))
+	l.held("n1", "n2")
+	l.Exec("n1", `ALTER TABLE a ALTER x TYPE bigint USING x * 100`)
+	l.gets("n3", `SELECT FROM a WHERE x = 100`)
+	l.Exec("n2", `UPDATE a SET x = 7 WHERE id = 1`)
+	l.gets("n3", `SELECT FROM a WHERE x = 7`)
+	l.Exec("n3", `UPDATE a SET v = 'again' WHERE id = 1`)
+	l.gets("n1", `SELECT FROM a WHERE v = 'again'`)
+	l.gets("n2", `SELECT FROM a WHERE v = 'again'`)
+	l.Must(l.Mesh.Follow(l.Context(), "n2", "n1", true))
+	l.Must(l.Mesh.Follow(l.Context(), "n1", "n2", true))
+	l.CaughtUp()
+	l.synced()
+	l.all(`SELECT id, x FROM a`, "(1,700)(2,200)(3,300)")
+}

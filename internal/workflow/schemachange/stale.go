@@ -3,6 +3,7 @@ package schemachange
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +26,8 @@ type tracing struct {
 	traces
 	// at is when the column changed on the source.
 	at int64
+	// onTargets has the traces of each target's own WAL.
+	onTargets map[string]traces
 }
 
 // write is a row version found in the source's WAL.
@@ -46,6 +49,7 @@ func (t *tracing) note(w write) {
 		first, as := t.traces[w.key.ID()] == nil, t.roleOf(w)
 		row := t.of(w.key)
 		row.insertedAfter = row.insertedAfter || first && w.inserted && (as == isSource || as == hasFollowed || as == hasCast)
+		row.inherit(t.onTargets[w.by.Author][w.key.ID()], label(w.value))
 		row.note(w.by.Author, as, label(w.value))
 	}
 }
@@ -72,7 +76,7 @@ func (t *tracing) roleOf(w write) role {
 
 // trace reads the writes since the change from the source's WAL, and then from the table for any that the WAL did not cover.
 func (r *Run) trace(ctx context.Context, c *columnCopies) (_ *tracing, err error) {
-	t, source := &tracing{columnCopies: c, traces: traces{}}, c.source
+	t, source := &tracing{columnCopies: c, traces: traces{}, onTargets: r.traceTargets(ctx, c)}, c.source
 	if t.at, err = commitTime(ctx, source.to, c.since); err != nil {
 		return nil, postgres.Wrap(source.node, err)
 	}
@@ -88,10 +92,32 @@ func (r *Run) trace(ctx context.Context, c *columnCopies) (_ *tracing, err error
 	return t, r.eachVersion(ctx, source, c.since, func(all []*version) {
 		for _, v := range all {
 			if row := t.of(v.key); row.last != label(v.value) {
+				row.inherit(t.onTargets[v.by.Author][v.key.ID()], label(v.value))
 				row.note(v.by.Author, t.roleOf(write{version: *v}), label(v.value))
 			}
 		}
 	})
+}
+
+// traceTargets finds the stale values that each target has received. Its clients may write one again, and that write can reach the
+// source before the original does, or in its place.
+func (r *Run) traceTargets(ctx context.Context, c *columnCopies) map[string]traces {
+	all := map[string]traces{}
+	for _, f := range c.targets {
+		if f.mark.Meaning.Evidence == "" {
+			continue
+		}
+		view := *c
+		view.source, view.since = f, f.mark.XID
+		t := &tracing{columnCopies: &view, traces: traces{}, at: f.at}
+		if err := r.traceHistory(ctx, t); err != nil {
+			r.nodes.Log.Warn("cannot tell whether a node has passed on unconverted values", "node", f.node, "table", f.table.Name, "column", f.Name, "error", err)
+			continue
+		}
+		maps.DeleteFunc(t.traces, func(_ string, row *trace) bool { return len(row.stale) == 0 && row.awaits == "" })
+		all[f.node] = t.traces
+	}
+	return all
 }
 
 // walColumn locates the column and the key in a relation from the WAL. binding is nil if the relation does not have them.

@@ -74,6 +74,18 @@ func (all traces) where(such func(*trace) bool) []*trace {
 	return slices.DeleteFunc(slices.Collect(maps.Values(all)), func(t *trace) bool { return !such(t) })
 }
 
+// inherit adds the write from which another node had a value, if that write has not reached the source. there is the row's trace on
+// that node, or nil.
+func (t *trace) inherit(there *trace, value string) {
+	switch {
+	case there == nil, t.stale[value], t.fresh[value], t.suspect[value]:
+	case there.stale[value]:
+		t.note(there.writer, hasOldShape, value)
+	case there.suspect[value] && there.awaits != "":
+		t.note(there.awaits, isAbsent, value)
+	}
+}
+
 // note adds a write. Writes must be added in the order in which the source stored them.
 func (t *trace) note(node string, as role, value string) {
 	switch {
