@@ -13,6 +13,7 @@ import (
 // trap makes apply workers fail at the row 1, and Healer's sessions too at negative rows.
 const trap = `CREATE TABLE items (id int PRIMARY KEY); CREATE SCHEMA more; GRANT USAGE ON SCHEMA more TO PUBLIC; CREATE TYPE more.pair AS (a int, b int); CREATE VIEW more.v AS TABLE items;
 CREATE TABLE bare (); CREATE TABLE derived (n int GENERATED ALWAYS AS (1) STORED);
+CREATE AGGREGATE tally(*) (sfunc = int8inc, stype = bigint, initcond = 0);
 CREATE TABLE parts (item int REFERENCES items) PARTITION BY LIST (item); CREATE TABLE part (item int CONSTRAINT own_name REFERENCES items);
 ALTER TABLE parts ATTACH PARTITION part DEFAULT;
 CREATE FUNCTION trap() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN

@@ -40,7 +40,8 @@ BEGIN
 				WHERE (part.classid, part.objid, part.deptype) = (class, id, 'a') AND class = 'pg_class'::regclass)
 		ORDER BY turn, id
 	LOOP
-		SELECT format('DROP %%s %%s CASCADE', replace(replace(type, 'statistics object', 'statistics'), 'foreign-data', 'foreign data'), identity)
+		SELECT format('DROP %%s %%s CASCADE', coalesce(
+			'{"statistics object": "statistics", "foreign-data wrapper": "foreign data wrapper", "aggregate": "routine"}'::jsonb ->> type, type), identity)
 		INTO sql FROM pg_identify_object(o.class, o.id, 0) WHERE identity IS NOT NULL;
 		IF FOUND THEN
 			EXECUTE sql;
