@@ -13,6 +13,9 @@ import (
 // trap makes apply workers fail at the row 1, and Healer's sessions too at negative rows.
 const trap = `CREATE TABLE items (id int PRIMARY KEY); CREATE SCHEMA more; GRANT USAGE ON SCHEMA more TO PUBLIC; CREATE TYPE more.pair AS (a int, b int); CREATE VIEW more.v AS TABLE items;
 CREATE TABLE bare (); CREATE TABLE derived (n int GENERATED ALWAYS AS (1) STORED);
+CREATE TABLE elder (a text STORAGE EXTERNAL NOT NULL, g int GENERATED ALWAYS AS (length(a)) STORED);
+CREATE TABLE more."Heir" (b more.pair, h text COLLATE "C" GENERATED ALWAYS AS (a || 'x') STORED) INHERITS (elder) WITH (fillfactor = 50);
+CREATE TABLE grandchild () INHERITS (more."Heir"); ALTER TABLE elder ADD c int DEFAULT 3;
 CREATE AGGREGATE tally(*) (sfunc = int8inc, stype = bigint, initcond = 0);
 CREATE TABLE parts (item int REFERENCES items) PARTITION BY LIST (item); CREATE TABLE part (item int CONSTRAINT own_name REFERENCES items);
 ALTER TABLE parts ATTACH PARTITION part DEFAULT;
@@ -59,6 +62,8 @@ func TestNodesThatCannotFollow(t *testing.T) {
 	c.Must(<-c.commit("n1", "ALTER TABLE items ADD note text; INSERT INTO items VALUES (2, 'afterwards')"))
 	c.selects(rows, "-1 1 2")
 	c.selects("TABLE versions", "2")
+	c.selects(`SELECT string_agg(concat(attname, attinhcount, attislocal), ' ' ORDER BY attnum) FROM pg_attribute
+		WHERE attrelid = 'more."Heir"'::regclass AND attnum > 0`, "a1f g1f b0t h0t c1f")
 	c.selects("SELECT conname FROM pg_constraint WHERE conrelid = 'part'::regclass", "own_name")
 	c.selects("SELECT concat(nspowner::regrole, ' ', has_schema_privilege('public', oid, 'USAGE')) FROM pg_namespace WHERE nspname = 'more'", "auditor f")
 	c.selects("SELECT count(*) FROM bare, derived", "100")

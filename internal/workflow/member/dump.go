@@ -52,6 +52,9 @@ func (r *filling) readDump(ctx context.Context, bin string) (d dump, err error) 
 	later := withoutJournalEntries(restore("--list", "--section=post-data"))
 	d.beforeRows = script(withoutExtensionComments(restore("--list", "--section=pre-data")) + publicationEntries(later))
 	d.afterRows = script(later, "--no-publications") + keyNames
+	if err == nil {
+		d.beforeRows, err = r.withColumnOrder(ctx, d.beforeRows)
+	}
 	return d, err
 }
 
