@@ -3,12 +3,10 @@ package delivery
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"healer/internal/health/harm"
 	"healer/internal/mesh"
 	"healer/internal/subtables"
 	"healer/postgres/engine"
@@ -43,8 +41,6 @@ type slot struct {
 	// lacking has the transactions that the slot has passed and the subscriber has not committed, until their rows are compared.
 	lacking   stretch
 	comparing retry
-	// alone counts the looks in a row that have found it moved while the subscription had no worker.
-	alone int
 }
 
 // ends are the servers that have to stay the same for positions to mean the same.
@@ -66,16 +62,10 @@ func (r *retry) over(err error) bool {
 	return r.failed == 0
 }
 
-func (s *slot) take(now reader, sub topology.Subscription) {
+func (s *slot) take(now reader) {
 	same := now.PID == s.last.PID && now.PID != 0
 	if s.doubted = s.doubted || !same; !s.doubted {
 		s.sure = now.Confirmed
-	}
-	switch {
-	case !same || sub.Worker != topology.WorkerNone || sub.TakenOver():
-		s.alone = 0
-	case now.Confirmed > s.last.Confirmed:
-		s.alone++
 	}
 	s.last = now
 }
@@ -89,16 +79,12 @@ func (w *Watch) lookAtSlots(ctx context.Context) (failed error) {
 			return err
 		}
 	}
-	var taken []topology.Finding
+	taken, err := w.takenSlots(ctx, g.Seen)
+	if err != nil {
+		return err
+	}
 	for _, to := range slices.Sorted(maps.Keys(subs)) {
 		s := w.slots[to]
-		if s.alone >= patientFor-1 {
-			taken = append(taken, topology.Finding{
-				Code:   harm.SlotTaken,
-				Detail: fmt.Sprintf("%s misses what %s writes: slot %s is read by process %d (%s), and not by its subscription", to, w.node, s.name, s.last.PID, s.last.Who),
-				Remedy: fmt.Sprintf("stop that client, and give it a slot of its own; on %s: SELECT pg_terminate_backend(%d)", w.node, s.last.PID),
-			})
-		}
 		if comparing && s.doubted && s.last.Confirmed > s.sure && s.reading.due() {
 			failed = errors.Join(failed, w.readPassed(ctx, g, to, s))
 		}
@@ -133,7 +119,7 @@ func (w *Watch) followSlots(g *mesh.Group) (subs map[string]topology.Subscriptio
 		}
 		s, seen := w.slots[link.To], from.Slots[i]
 		s.name = sub.Slot
-		subs[link.To], moved = sub, moved || seen.Confirmed > s.last.Confirmed || seen.Active != (s.last.PID != 0) || s.alone > 0
+		subs[link.To], moved = sub, moved || seen.Confirmed > s.last.Confirmed || seen.Active != (s.last.PID != 0)
 	}
 	maps.DeleteFunc(w.slots, func(to string, _ *slot) bool { return suspended(g, engine.Pair{From: w.node, To: to}) })
 	return subs, moved
@@ -148,7 +134,7 @@ func (w *Watch) readSlots(ctx context.Context, subs map[string]topology.Subscrip
 		if s, now := w.slots[to], readers[sub.Slot]; s.sure == 0 {
 			s.last, s.sure = now, now.Confirmed
 		} else {
-			s.take(now, sub)
+			s.take(now)
 		}
 	}
 	return nil

@@ -84,11 +84,12 @@ type Watch struct {
 	patience time.Duration
 	started  time.Time
 	// offers are the last that were read, by subscriber, at that state of the catalogs. They are not read again before reread.
-	catalogs int64
-	offers   map[string]subtables.Offer
-	reread   time.Time
-	copies   map[string]*subtables.CopyProgress
-	slots    map[string]*slot
+	catalogs  int64
+	offers    map[string]subtables.Offer
+	reread    time.Time
+	copies    map[string]*subtables.CopyProgress
+	slots     map[string]*slot
+	strangers map[string]stranger
 	// problems has the last error of each kind of work.
 	problems sync.Map
 
