@@ -42,7 +42,7 @@ func TestNodesJoinTheJournal(t *testing.T) {
 	l.unlink()
 	programs, err := localpg.Find(17)
 	l.Must(err, os.WriteFile(l.file, []byte(l.text()+"writers: primary\n"), 0o600))
-	l.Exec("n1", `DROP SCHEMA "Odd"; SET ROLE app; CREATE TABLE first (id int PRIMARY KEY); INSERT INTO first VALUES (1); RESET ROLE`)
+	l.Exec("n1", `DROP SCHEMA "Odd"; SET ROLE app; CREATE TABLE first (id int PRIMARY KEY); INSERT INTO first VALUES (1); CREATE EXTENSION citext; RESET ROLE`)
 	for _, n := range l.Mesh.Names() {
 		l.Exec(n, grants.Script("healer")+`GRANT pg_create_subscription, pg_signal_backend TO healer; GRANT USAGE, CREATE ON SCHEMA public TO app;
 			GRANT ALTER SYSTEM ON PARAMETER default_transaction_read_only TO healer; GRANT EXECUTE ON FUNCTION pg_reload_conf() TO healer; RESET ALL`)
@@ -53,6 +53,10 @@ func TestNodesJoinTheJournal(t *testing.T) {
 	l.Exec("n1", journal.Script("healer"))
 	l.Exec("n2", journal.Script("healer"))
 	l.ok(new(struct{}), add("n2")...)
+	const made = `SELECT concat(extowner::regrole, ' ', (SELECT count(*) FROM pg_stats WHERE tablename = 'first')) FROM pg_extension WHERE extname = 'citext'`
+	if got := l.Text("n2", made); got != "app 1" {
+		t.Errorf("the extension's owner and the number of statistics are %s", got)
+	}
 	journaltest.Connect(l.Lab, login, journal.Settings{Record: true}, true, "n1", "n2")
 
 	l.fails("run the SQL that healer grants prints", add("n3")...)

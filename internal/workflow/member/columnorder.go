@@ -35,15 +35,13 @@ func (r *filling) withColumnOrder(ctx context.Context, script string) (string, e
 		byLine["CREATE TABLE "+t.Schema+"."+t.Table+" ("] = t
 		byLine["CREATE UNLOGGED TABLE "+t.Schema+"."+t.Table+" ("] = t
 	}
-	const endOfHeading = "\n--\n\n"
-	objects := strings.Split(script, endOfHeading)
-	for i, sql := range objects {
-		line, _, _ := strings.Cut(sql, "\n")
+	return r.rewrite(script, func(sql string) string {
+		line, _, _ := strings.Cut(strings.TrimPrefix(sql, "\n"), "\n")
 		if t, is := byLine[line]; is {
-			objects[i] = t.create(sql)
+			return t.create(sql)
 		}
-	}
-	return strings.Join(objects, endOfHeading), nil
+		return sql
+	}), nil
 }
 
 func (t reordered) create(sql string) string {

@@ -55,7 +55,19 @@ func (r *filling) readDump(ctx context.Context, bin string) (d dump, err error) 
 	if err == nil {
 		d.beforeRows, err = r.withColumnOrder(ctx, d.beforeRows)
 	}
+	if err == nil {
+		d.beforeRows, err = r.withExtensionOwners(ctx, d.beforeRows)
+	}
 	return d, err
+}
+
+// rewrite changes the statements of each object in a script of pg_restore.
+func (r *filling) rewrite(script string, change func(sql string) string) string {
+	var out strings.Builder
+	for _, p := range r.schemaParts(script) {
+		out.WriteString(p.heading + change(p.sql))
+	}
+	return out.String()
 }
 
 func (r *filling) pgDump(ctx context.Context, bin, archive string) error {

@@ -222,7 +222,7 @@ func (r *filling) fill(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := inOrder(ctx, r.loadIndexes, r.refreshViews); err != nil {
+	if err := inOrder(ctx, r.loadIndexes, r.refreshViews, r.analyze); err != nil {
 		return err
 	}
 	return r.subscribeAll(ctx, progress, snap.At)

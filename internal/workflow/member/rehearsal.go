@@ -17,8 +17,8 @@ import (
 // part is a piece of SQL that succeeds or fails as a whole.
 type part struct {
 	sql string
-	// object is the kind and the name of what it makes, if it is from a dump.
-	object string
+	// If it is from a dump, object is the kind and the name of what it makes, and heading the comment above it.
+	object, heading string
 	// fault turns the server's error for this SQL into an error that explains it to the operator.
 	fault func(error) error
 	// dependent is set if its failure may just be a consequence of an earlier part's failure.
@@ -39,8 +39,11 @@ func (r *filling) rehearse(ctx context.Context) error {
 		own = append(own, publicationParts(r.node, r.publishing[r.node])...)
 	}
 	settings, err := r.lackingSettings(ctx)
-	return Obstacles(unmade, err, r.try(ctx, r.source, publicationParts(r.source, r.publishing[r.source]), "ROLLBACK"),
-		r.try(ctx, r.node, append(own, settings...), "ROLLBACK"))
+	refused := r.try(ctx, r.node, append(own, settings...), "ROLLBACK")
+	if refused != nil {
+		refused = Obstacles(refused, r.missingRoles(ctx))
+	}
+	return Obstacles(unmade, err, r.try(ctx, r.source, publicationParts(r.source, r.publishing[r.source]), "ROLLBACK"), refused)
 }
 
 func publicationParts(node string, all []string) (parts []part) {
@@ -52,14 +55,14 @@ func publicationParts(node string, all []string) (parts []part) {
 
 // schemaParts cuts a script of pg_restore at the comment above each object.
 func (r *filling) schemaParts(script string) (parts []part) {
-	name, kind, from := "", "", 0
+	name, kind, heading, from := "", "", "", 0
 	add := func(to int) {
 		name, kind, sql := name, kind, script[from:to]
-		parts = append(parts, part{sql: sql, object: kind + " " + name, dependent: true, fault: func(err error) error { return r.schemaFault(name, kind, sql, err) }})
+		parts = append(parts, part{sql: sql, object: kind + " " + name, heading: heading, dependent: true, fault: func(err error) error { return r.schemaFault(name, kind, sql, err) }})
 	}
 	for _, m := range regexp.MustCompile(`(?m)^--\n-- Name: (.*); Type: ([A-Z ]+); Schema: .*\n--\n`).FindAllStringSubmatchIndex(script, -1) {
 		add(m[0])
-		name, kind, from = script[m[2]:m[3]], script[m[4]:m[5]], m[1]
+		name, kind, heading, from = script[m[2]:m[3]], script[m[4]:m[5]], script[m[0]:m[1]], m[1]
 	}
 	add(len(script))
 	return parts
