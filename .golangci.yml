@@ -540,7 +540,7 @@ linters:
             - {pkg: github.com/hashicorp/memberlist, desc: gossip is spoken in package detector/gossip}
         screen:
           list-mode: lax
-          files: [$all, "!$test", "!**/internal/command/cli/*.go", "!**/internal/command/demo/*.go", "!**/internal/command/demo/**/*.go", "!**/internal/command/verify/*.go", "!**/internal/command/repairs/*.go", "!**/internal/command/nodes/*.go", "!**/internal/command/promoted/*.go", "!**/internal/command/recovery/*.go", "!**/internal/command/tail/*.go", "!**/internal/command/doctor/*.go", "!**/internal/command/discover/*.go", "!**/internal/command/watch/*.go", "!**/internal/command/chaos/*.go", "!**/internal/command/uninstall/*.go", "!**/internal/command/schemas/*.go", "!**/internal/command/draw/*.go", "!**/cmd/healer/*.go"]
+          files: [$all, "!$test", "!**/internal/command/cli/*.go", "!**/internal/command/demo/*.go", "!**/internal/command/demo/**/*.go", "!**/internal/command/verify/*.go", "!**/internal/command/repairs/*.go", "!**/internal/command/nodes/*.go", "!**/internal/command/promoted/*.go", "!**/internal/command/recovery/*.go", "!**/internal/command/tail/*.go", "!**/internal/command/doctor/*.go", "!**/internal/command/discover/*.go", "!**/internal/command/watch/*.go", "!**/internal/command/chaos/*.go", "!**/internal/command/uninstall/*.go", "!**/internal/command/detach/*.go", "!**/internal/command/schemas/*.go", "!**/internal/command/draw/*.go", "!**/cmd/healer/*.go"]
           deny:
             - {pkg: charm.land, desc: only commands and the demo draw}
             - {pkg: github.com/spf13, desc: only commands have flags}

@@ -14,6 +14,7 @@ import (
 	"healer/internal/command/chaos"
 	"healer/internal/command/cli"
 	"healer/internal/command/demo"
+	"healer/internal/command/detach"
 	"healer/internal/command/discover"
 	"healer/internal/command/doctor"
 	"healer/internal/command/nodes"
@@ -53,7 +54,7 @@ func newApp() cli.App {
 		CheckDSN: checkDSN, DefaultConfig: hostfiles.Installed,
 		Commands: []*cobra.Command{
 			discover.Command(checkDSN, environ), agentCommand(info), watch.Command(checkDSN, environ), tail.Command(checkDSN, environ),
-			doctor.Command(checkDSN), verify.Command(checkDSN), uninstall.Command(checkDSN), recovery.SlotsCommand(checkDSN),
+			doctor.Command(checkDSN), verify.Command(checkDSN), uninstall.Command(checkDSN), detach.Command(), recovery.SlotsCommand(checkDSN),
 			recovery.LinkCommand(checkDSN, verify.RefreshCommand(checkDSN)), schemas.Command(checkDSN, recovery.SchemaSyncCommand(checkDSN)), demo.Command(), chaos.Command(checkDSN),
 		},
 		NodeCommands:     append(nodes.Commands(checkDSN), promoted.Command(checkDSN)),

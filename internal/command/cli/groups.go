@@ -27,7 +27,7 @@ func groupByTask(root *cobra.Command) {
 		title    string
 		commands []string
 	}{
-		{"Set up a cluster", []string{"init", "doctor", "grants", "secure", "config", "gossip", "agent", "uninstall"}},
+		{"Set up a cluster", []string{"init", "doctor", "grants", "secure", "config", "gossip", "agent", "uninstall", "detach"}},
 		{"See what is happening", []string{"status", "watch", "events", "health"}},
 		{"Make planned changes", []string{"node", "switchover", "schema", "pause", "resume"}},
 		{"Check and repair rows", []string{"verify", "repairs"}},

@@ -1,0 +1,86 @@
+// Package detach is `healer detach`, which turns a copy of a node into a server of its own.
+package detach
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"healer/internal/command/cli"
+	"healer/postgres"
+)
+
+type options struct {
+	dsn, output string
+	dryRun, yes bool
+}
+
+// Command returns `healer detach`.
+func Command() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "detach --dsn DSN", Short: "Turn a restored copy of a node into a plain, writable server",
+		Long: strings.TrimSpace(`
+Turn a server that was restored from a node's backup into one of its own. The command drops
+the database's subscriptions without touching their slots on the real nodes, and its logical
+slots. It removes Healer's objects and settings, and advances the sequences past the rows.
+
+It connects only to DSN, which must name a superuser. It refuses a server that an agent or a
+subscriber is connected to. If it is killed, run it again.
+
+Start the copy with max_logical_replication_workers = 0. Otherwise its subscriptions can
+take the real node's changes before you have detached it.`),
+		Example: "  healer detach --dsn \"host=spare dbname=app user=postgres\" --dry-run",
+		Args:    cli.NoArgs,
+	}
+	var o options
+	f := cmd.Flags()
+	cli.OutputFlag(cmd, &o.output)
+	f.StringVar(&o.dsn, "dsn", "", "the connection string, `DSN`, of the copy")
+	f.BoolVar(&o.dryRun, "dry-run", false, "show the statements, and change nothing")
+	f.BoolVar(&o.yes, "yes", false, "do not ask for the name of the database")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return o.run(cmd) }
+	return cmd
+}
+
+func (o options) run(cmd *cobra.Command) error {
+	if o.dsn == "" {
+		return cli.Usage(cmd, errors.New(`--dsn is missing: name the copy, as in "host=spare dbname=app user=postgres"`))
+	}
+	s, err := postgres.Open("copy", o.dsn)
+	if err != nil {
+		return cli.Usage(cmd, err)
+	}
+	defer s.Close()
+	w, err := plan(cmd.Context(), s)
+	if err == nil && !o.dryRun && !o.yes {
+		err = cli.Confirm(cmd, s.Database(), "The database can never replicate as that node's again.", w.write)
+	}
+	if err == nil && !o.dryRun {
+		err = w.carryOut(cmd.Context(), s)
+	}
+	switch {
+	case err != nil:
+		return err
+	case o.output == "json":
+		return cli.WriteJSON(cmd.OutOrStdout(), w)
+	}
+	return w.write(cmd.OutOrStdout())
+}
+
+func (w *work) write(out io.Writer) error {
+	var b strings.Builder
+	for _, sql := range w.Statements {
+		fmt.Fprintf(&b, "%s;\n", sql)
+	}
+	for _, note := range w.Notes {
+		fmt.Fprintf(&b, "note: %s\n", note)
+	}
+	if w.Done {
+		b.WriteString("the server is detached, and new sessions can write\n")
+	}
+	_, err := io.WriteString(out, b.String())
+	return err
+}
