@@ -134,6 +134,7 @@ type Config struct {
 	Repairs      Repairs
 	Links        Links
 	Schema       Schema
+	Roles        Roles
 	// ByColumn lists the tables in which each column takes the value of the last write that changed it.
 	ByColumn []topology.TableName
 	// Duplicates is empty if the file does not say; then Merge decides. Merge lists the tables in which two rows with

@@ -36,13 +36,7 @@ func schemaSection(s *Schema) func(value) {
 					}
 				})
 			}},
-			{name: "trust", read: func(v value) {
-				v.list(func(_ int, item value) {
-					if role, ok := item.word(); ok {
-						s.Trust = append(s.Trust, role)
-					}
-				})
-			}},
+			{name: "trust", read: roleNames(&s.Trust)},
 		})
 	}
 }

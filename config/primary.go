@@ -25,6 +25,8 @@ type Primary struct {
 	Drain time.Duration
 	// WaitForLease makes a successor wait for the old primary's lease even if its host refuses connections.
 	WaitForLease bool
+	// MayLoseLargeObjects keeps the cluster healthy although the primary has large objects, which no other node gets.
+	MayLoseLargeObjects bool
 }
 
 func primary(p *Primary) func(value) {
@@ -38,6 +40,7 @@ func primary(p *Primary) func(value) {
 			}},
 			{name: "drain", read: duration(&p.Drain, 100*time.Millisecond, 8*time.Second)},
 			{name: "wait_for_lease", read: yesNo(&p.WaitForLease)},
+			{name: "may_lose_large_objects", read: yesNo(&p.MayLoseLargeObjects)},
 		})
 	}
 }

@@ -68,6 +68,7 @@ func (r *reader) root(n ast.Node, c *Config, check DSNCheck) {
 		{name: "links", read: links(&c.Links)},
 		{name: "ddl_triggers", read: yesNo(&c.Schema.Triggers)},
 		{name: "schema", read: schemaSection(&c.Schema)},
+		{name: "roles", read: rolesSection(&c.Roles)},
 		{name: "primary", read: primary(&c.Primary)},
 		{name: "hooks", read: func(v value) { c.Hooks = v.hooks() }},
 	})

@@ -87,6 +87,12 @@ channels:
       cluster: {$ref: '#/components/parameters/cluster'}
     messages:
       event: {$ref: '#/components/messages/finding_raised'}
+  finding_noted:
+    address: healer.v1.{cluster}.finding.noted
+    parameters:
+      cluster: {$ref: '#/components/parameters/cluster'}
+    messages:
+      event: {$ref: '#/components/messages/finding_noted'}
   finding_cleared:
     address: healer.v1.{cluster}.finding.cleared
     parameters:
@@ -316,6 +322,10 @@ operations:
     action: send
     summary: 'A constraint is broken on the node, or some of its changes do not arrive although its links move. Repeated once a day.'
     channel: {$ref: '#/channels/finding_raised'}
+  tell_finding_noted:
+    action: send
+    summary: 'A failover would change roles or settings, or lose what is not replicated.'
+    channel: {$ref: '#/channels/finding_noted'}
   tell_finding_cleared:
     action: send
     summary: 'Such a finding is gone, and none is new.'
@@ -630,6 +640,21 @@ components:
               type: {const: healer.v1.finding.raised}
               severity: {const: critical}
               data: {$ref: ../events/schema/finding.raised.json}
+    finding_noted:
+      name: healer.v1.finding.noted
+      title: finding.noted
+      contentType: application/cloudevents+json
+      headers: {$ref: '#/components/schemas/headers'}
+      correlationId: {$ref: '#/components/correlationIds/recovery'}
+      payload:
+        allOf:
+          - $ref: ../events/schema/event.json
+          - type: object
+            required: [data]
+            properties:
+              type: {const: healer.v1.finding.noted}
+              severity: {const: info}
+              data: {$ref: ../events/schema/finding.noted.json}
     finding_cleared:
       name: healer.v1.finding.cleared
       title: finding.cleared

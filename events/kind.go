@@ -57,6 +57,8 @@ const (
 	// FindingRaised: an agent has found harm to the data of its node; FindingCleared: some of it is mended.
 	FindingRaised  Kind = "finding.raised"
 	FindingCleared Kind = "finding.cleared"
+	// FindingNoted: the primary's agent has found something that a failover would change or lose.
+	FindingNoted Kind = "finding.noted"
 
 	// RepairSaved: an agent has begun to replace rows, and says where it saves them. RepairHeld: a
 	// repair waits for approval.
@@ -108,7 +110,7 @@ func severities() map[Kind]Severity {
 		LinkStalled: Critical, LinkRestored: Info,
 		SlotCreated: Info, SlotAtRisk: Warning, SlotReleased: Critical,
 		DivergenceFound: Critical, DivergenceRepaired: Info,
-		FindingRaised: Critical, FindingCleared: Info,
+		FindingRaised: Critical, FindingCleared: Info, FindingNoted: Info,
 		RepairSaved: Info, RepairHeld: Critical, RepairSuperseded: Warning,
 		SchemaSynced:  Info,
 		ControlPaused: Warning, ControlResumed: Info,

@@ -72,3 +72,17 @@ func TestNodesThatCannotFollow(t *testing.T) {
 		t.Error("n2 does not have the primary's schema")
 	}
 }
+
+func TestNextPrimaryHasTheRoles(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := newCluster(t, localpg.Options{Schema: []string{"CREATE TABLE items (id int PRIMARY KEY); CREATE ROLE leaver LOGIN"}}, nil)
+	c.cfg.Writers, c.cfg.Schema, c.cfg.Roles.Follow = config.WritersPrimary, config.Schema{Heal: config.HealSchema, Triggers: true}, true
+	c.startAll()
+	c.passes("n1", "/primary")
+	c.Must(<-c.commit("n1", "ALTER ROLE leaver NOLOGIN; SELECT lo_create(0)"))
+	c.selects("SELECT rolcanlogin FROM pg_roles WHERE rolname = 'leaver'", "false")
+	c.statusHas("large_objects")
+	c.Must(<-c.commit("n1", "SELECT lo_unlink(oid) FROM pg_largeobject_metadata"))
+	c.statusHas()
+}

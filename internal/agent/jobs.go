@@ -28,6 +28,7 @@ type jobs struct {
 	controller *controller
 	saved      *savedRepairs
 	checks     selfChecks
+	successors *successors
 	// The loop of schemaSync does not run on a witness.
 	schemaSync *schemaSync
 }
@@ -55,6 +56,7 @@ func (w *work) openJobs(context.Context, Options) error {
 	j.local = &localNode{env: w.env, observer: j.observer, reporter: w.reporter}
 	j.scheduler = w.newScheduler(j, gate)
 	j.schemaSync = newSchemaSync(j.scheduler, j.observer.facts.schemas, find, w.dir.path)
+	j.successors = newSuccessors(j.observer, w.role.member.View)
 	j.comparer = &comparer{env: w.env, dir: w.dir, repairs: gate, reporter: w.reporter}
 	j.comparer.open(j.observer, j.scheduler.acts.Load)
 	j.controller = &controller{
@@ -117,6 +119,7 @@ func (w *work) startJobs(ctx context.Context, o Options) error {
 		w.background.Go(func() { j.observer.facts.schemas.Run(ctx) })
 		w.background.Go(func() { j.schemaSync.run(ctx) })
 		w.background.Go(func() { j.schemaSync.keepTriggers(ctx) })
+		j.successors.start(ctx)
 	}
 	j.comparer.start(ctx)
 	discarded := &discards{env: w.env, observer: j.observer, repairs: j.saved.repairs, acts: j.scheduler.acts.Load}

@@ -64,6 +64,7 @@ func onlyWorkDiffers(c config.Config, next *config.Config) bool {
 	c.Recovery, c.Keeper, c.Slots, c.History = next.Recovery, next.Keeper, next.Slots, next.History
 	c.Verification, c.Repairs, c.Links, c.Schema = next.Verification, next.Repairs, next.Links, next.Schema
 	c.ByColumn, c.Duplicates, c.Merge = next.ByColumn, next.Duplicates, next.Merge
+	c.Roles, c.Primary.MayLoseLargeObjects = next.Roles, next.Primary.MayLoseLargeObjects
 	return reflect.DeepEqual(&c, next)
 }
 

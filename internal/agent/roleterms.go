@@ -37,6 +37,7 @@ func (r *roleDriver) onMesh(ctx context.Context, a role.Action, res *role.Result
 	case role.AwaitApplied:
 		err = r.engine.Barrier(ctx, pairsOf(a.Nodes, a.Subscribers))
 	case role.AwaitSchema:
+		r.jobs().successors.inherit(ctx, a.Nodes)
 		if !r.jobs().schemaSync.awaitSchemasReplicated(ctx, a.Nodes) {
 			err = ctx.Err()
 		}

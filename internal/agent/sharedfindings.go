@@ -4,10 +4,12 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"healer/events"
+	"healer/internal/health"
 	"healer/topology"
 )
 
@@ -52,12 +54,24 @@ func (s *sharedFindings) publish(now time.Time) {
 	if !now.After(last.At) { // the clock was set back
 		now = last.At.Add(time.Microsecond)
 	}
-	kind := events.FindingRaised
-	if len(open) < len(last.Open) && !slices.ContainsFunc(open, func(f topology.Finding) bool { return !slices.Contains(last.Open, f) }) {
-		kind = events.FindingCleared
-	}
+	kind := kindOfChange(last.Open, open)
 	s.published[s.node] = events.Findings{Open: open, At: now}
 	s.report(events.Fact{Cluster: s.cluster, Kind: kind, Node: s.node, Detail: []string{now.Format(time.RFC3339Nano)}}, s.published[s.node])
+}
+
+// kindOfChange wakes nobody for what only a failover would cause.
+func kindOfChange(was, open []topology.Finding) events.Kind {
+	news := slices.DeleteFunc(slices.Clone(open), func(f topology.Finding) bool { return slices.Contains(was, f) })
+	if len(news) == 0 && len(open) < len(was) {
+		return events.FindingCleared
+	}
+	if len(news) == 0 { // a reminder
+		news = open
+	}
+	if slices.ContainsFunc(news, func(f topology.Finding) bool { return health.BeforeFailover(f.Code) == "" }) {
+		return events.FindingRaised
+	}
+	return events.FindingNoted
 }
 
 func (s *sharedFindings) open() []topology.Finding {
@@ -72,7 +86,7 @@ func (s *sharedFindings) open() []topology.Finding {
 // watch corrects it.
 func (s *sharedFindings) follow(e events.Event) {
 	var data events.Findings
-	if e.Kind() != events.FindingRaised && e.Kind() != events.FindingCleared || json.Unmarshal(e.Data, &data) != nil {
+	if !strings.HasPrefix(string(e.Kind()), "finding.") || json.Unmarshal(e.Data, &data) != nil {
 		return
 	}
 	s.mu.Lock()

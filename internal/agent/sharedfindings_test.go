@@ -48,3 +48,11 @@ func TestFindingsAreShared(t *testing.T) {
 	start("n1").from("two")(nil)
 	expect("the other was mended while the agent was down", []events.Kind{raised, raised, cleared, cleared})
 }
+
+func TestWhatAFailoverWouldLoseIsNotCritical(t *testing.T) {
+	t.Parallel()
+	both := []topology.Finding{{Code: "slot_taken"}, {Code: "not_replicated"}}
+	if noted, raised := kindOfChange(both[:1], both), kindOfChange(both[1:], both); noted != events.FindingNoted || raised != events.FindingRaised {
+		t.Errorf("got %s and %s", noted, raised)
+	}
+}

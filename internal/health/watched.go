@@ -18,6 +18,7 @@ func watchedByAgent(f Facts, n topology.NodeState) (out []Finding) {
 	for _, own := range f.Agents[n.Name].Nodes {
 		if own.Name == n.Name {
 			out = ofNode(n, Blocking, slices.DeleteFunc(slices.Clone(own.Findings), func(x topology.Finding) bool { return !harm.Is(x.Code) })...)
+			out = append(out, beforeFailover(n, own.Findings)...)
 		}
 	}
 	return out

@@ -37,7 +37,7 @@ export function line(e, state) {
     case 'schema.synced': return `${d.changes} changes made on ${(d.nodes || []).join(', ')}`;
     case 'link.relayed': return d.cause?.detail;
     case 'link.restored': return `changes of ${d.provider} arrive again`;
-    case 'finding.raised': case 'finding.cleared': return (d.open || []).map((f) => f.detail).join('; ') || 'no finding is left';
+    case 'finding.raised': case 'finding.noted': case 'finding.cleared': return (d.open || []).map((f) => f.detail).join('; ') || 'no finding is left';
     default: return [d.reason, d.why, d.error, d.slot && typeof d.slot === 'object' ? d.slot.name : d.slot, d.by && `by ${d.by}`].filter((x) => typeof x === 'string' && x).join(': ');
   }
 }

@@ -10,6 +10,7 @@ import (
 
 	"healer/config"
 	"healer/internal/data/migration/journal"
+	"healer/internal/data/roles"
 	"healer/internal/data/server/schema"
 	"healer/postgres/grants"
 )
@@ -98,6 +99,9 @@ func chosenGrants(c *config.Config, role string) (out []grants.Statement) {
 	}
 	if c.Schema.Triggers || c.Cluster == "" {
 		out = append(out, grants.Statement{Why: "The event triggers that replicate schema changes. They rest until agents with ddl_triggers switch them on", SQL: journal.Script(role)})
+	}
+	if c.Schema.Triggers && c.Roles.Follow {
+		out = append(out, grants.Statement{Why: "To give this node the primary's roles and passwords, except those that lead to a superuser's rights", SQL: roles.Grant(role)})
 	}
 	return out
 }

@@ -31,7 +31,7 @@ func (a App) statusTable(w io.Writer, r report) error {
 		p.line(cell{mixed, warn})
 	}
 	for _, why := range s.Reasons {
-		p.line(cell{text: "  - " + why})
+		p.line(cell{text: "  - " + strings.ReplaceAll(why, "\n", " ")})
 	}
 	p.primary(s)
 	p.nodes(s)

@@ -51,6 +51,9 @@ type plan struct {
 func (p *plan) write(w config.Writers) {
 	if p.Writers = w; w == config.WritersPrimary {
 		p.settings += "writers: primary      # the other nodes are read-only; all: clients write to any node (docs/configuration.md#writers)\n"
+		if p.Engine == string(config.EngineNative) {
+			p.settings += "roles: {follow: true} # the other nodes get the primary's roles, passwords and database settings (docs/roles.md)\n"
+		}
 		return
 	}
 	p.settings += "# writers: primary    # the other nodes are read-only, and sequences stay as they are (docs/configuration.md#writers)\n"

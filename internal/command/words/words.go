@@ -112,7 +112,7 @@ func describers() map[events.Kind]func(json.RawMessage) string {
 		events.RepairHeld:         as(func(h topology.HeldRepair) string { return h.Why + ": " + h.Remedy }),
 		events.DivergenceRepaired: as(func(d events.Divergence) string { return d.Table + "(" + d.Key + ") is equal again" }),
 
-		events.FindingRaised: as(findingsWords), events.FindingCleared: as(findingsWords),
+		events.FindingRaised: as(findingsWords), events.FindingCleared: as(findingsWords), events.FindingNoted: as(findingsWords),
 
 		events.NodeMaintenance: as(saidWords), events.RecoveryAcknowledged: as(saidWords),
 		events.ControlPaused: as(saidWords), events.ControlResumed: as(saidWords),

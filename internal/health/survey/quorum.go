@@ -32,9 +32,7 @@ const commitsSQL = `SELECT jsonb_build_object('grants', ARRAY(
 			AND (relpersistence = 'u' OR c.oid NOT IN (SELECT coalesce(part.relid::oid, t.relid)
 				FROM pg_publication p, pg_get_publication_tables(p.pubname::text) t LEFT JOIN LATERAL pg_partition_tree(t.relid) part ON true
 				WHERE ` + ofMeshSQL + `)) ORDER BY 1),
-	'large_objects', EXISTS (SELECT FROM pg_largeobject_metadata),
-	'databases', ARRAY(SELECT quote_ident(datname) FROM pg_database
-		WHERE datallowconn AND NOT datistemplate AND datname NOT IN (current_database(), 'postgres') ORDER BY 1))`
+	` + besideTablesSQL + `)`
 
 // readCommits reads what the promise of a quorum depends on, where there is meant to be one.
 func (s Survey) readCommits(ctx context.Context, n topology.NodeState, obs topology.Observation, into *health.Commits) (err error) {

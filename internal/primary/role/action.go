@@ -40,7 +40,7 @@ const (
 	Fence Kind = "disable the subscriptions to the old primary"
 	// AwaitApplied waits until the Subscribers have applied what Nodes had committed when the wait began.
 	AwaitApplied Kind = "wait for replication"
-	// AwaitSchema waits until the schema changes of Nodes have reached the other nodes.
+	// AwaitSchema waits until the schema changes of Nodes have reached the other nodes. A successor also takes the latest roles.
 	AwaitSchema Kind = "wait for a schema change"
 	// FollowSequences reads the sequences of the primary, Node.
 	FollowSequences Kind = "follow the sequences of the primary"

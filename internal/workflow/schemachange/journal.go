@@ -17,6 +17,7 @@ func Journal(c *config.Config, servers map[string]*postgres.Server, obs topology
 		Nodes: obs.Nodes, Servers: servers, ReadOnly: c.Writers == config.WritersPrimary,
 		Settings: journal.Settings{Record: c.Schema.Triggers && c.Schema.Heal == config.HealSchema && native, Local: c.Schema.Local, Trust: c.Schema.Trust},
 	}
+	m.Settings.Roles, m.Settings.LocalRoles = c.Roles.Follow && m.ReadOnly, c.Roles.Local
 	if !m.ReadOnly {
 		m.Settings.Places = sequences.PlacesFor(len(c.Nodes))
 	}

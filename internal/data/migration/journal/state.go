@@ -18,6 +18,9 @@ type Settings struct {
 	Local []string `json:"local"`
 	// Trust has the roles of schema.trust.
 	Trust []string `json:"trust,omitempty"`
+	// Roles is roles.follow, and LocalRoles is roles.local.
+	Roles      bool     `json:"roles,omitempty"`
+	LocalRoles []string `json:"local_roles,omitempty"`
 	// Publications are those that the mesh's subscriptions name. Connect fills them in.
 	Publications []string `json:"publications,omitempty"`
 	// Nodes maps each node's name to its place, so that a node can find its own name. Connect fills it in.
@@ -26,7 +29,7 @@ type Settings struct {
 
 func (s Settings) equal(o Settings) bool {
 	return s.Record == o.Record && s.Places == o.Places && slices.Equal(s.Local, o.Local) && maps.Equal(s.Nodes, o.Nodes) &&
-		slices.Equal(s.Trust, o.Trust) && slices.Equal(s.Publications, o.Publications)
+		slices.Equal(s.Trust, o.Trust) && slices.Equal(s.Publications, o.Publications) && s.Roles == o.Roles && slices.Equal(s.LocalRoles, o.LocalRoles)
 }
 
 // State describes the journal's installation on one node.

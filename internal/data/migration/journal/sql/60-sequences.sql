@@ -47,3 +47,11 @@ BEGIN
 		PERFORM healer_ddl.number_sequence(r);
 	END IF;
 END $$;
+
+-- Uses up OIDs, at least one and for about a second at most, and returns the last. PostgreSQL has no other way to advance that counter
+-- while it runs.
+CREATE OR REPLACE FUNCTION healer_ddl.skip_oids(wanted bigint) RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+BEGIN
+	PERFORM count(pg_nextoid('pg_transform', 'oid', 'pg_transform_oid_index')) FROM (SELECT generate_series(2, least(wanted, 250000))) n;
+	RETURN pg_nextoid('pg_transform', 'oid', 'pg_transform_oid_index');
+END $$;

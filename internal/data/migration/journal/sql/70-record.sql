@@ -51,7 +51,7 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.record_statement(sql text, more jsonb DEFAULT '{}') RETURNS uuid LANGUAGE sql AS $$
 	SELECT healer_ddl.record_event_triggers();
 	SELECT healer_ddl.emit(jsonb_set(author, '{settings}', (author -> 'settings') || healer_ddl.custom_settings(sql))
-		|| jsonb_build_object('kind', 'statement', 'sql', sql) || jsonb_strip_nulls(more)) FROM healer_ddl.author() author
+		|| jsonb_build_object('kind', 'statement', 'sql', sql) || jsonb_strip_nulls(more || jsonb_build_object('roles', healer_ddl.named_roles(sql)))) FROM healer_ddl.author() author
 $$;
 
 -- The application's own settings that ALTER TABLE reads by name. PostgreSQL lists them nowhere.
@@ -300,11 +300,19 @@ BEGIN
 	PERFORM healer_ddl.replicate(t), healer_ddl.keep_identities(t) FROM unnest(made) t;
 END $$;
 
+-- The new tables in which an extension keeps its users' rows, if they are to follow the primary and the apply workers can write them.
+CREATE OR REPLACE FUNCTION healer_ddl.configuration_tables(extension oid) RETURNS SETOF oid LANGUAGE sql AS $$
+	SELECT c.oid FROM pg_extension e JOIN pg_class c ON c.oid = ANY (extconfig) JOIN pg_type t ON t.oid = reltype
+	WHERE e.oid = extension AND healer_ddl.settings() @> '{"roles": true}' AND pg_relation_is_publishable(c.oid) AND age(t.xmin) <= 0
+		AND pg_get_replica_identity_index(c.oid) IS NOT NULL AND healer_ddl.may_become(pg_get_userbyid(relowner))
+$$;
+
 -- Ends the script of an extension. Its tables are published if a publication has all tables, and then they have to be received as well.
 CREATE OR REPLACE FUNCTION healer_ddl.record_extension_tables(extension oid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	made regclass[] := ARRAY(SELECT objid FROM pg_depend WHERE refclassid = 'pg_extension'::regclass AND refobjid = extension AND classid = 'pg_class'::regclass
-		AND deptype = 'e' AND EXISTS (SELECT FROM healer_ddl.mesh_publications_of(objid)) AND NOT healer_ddl.is_replicated(objid));
+		AND deptype = 'e' AND (EXISTS (SELECT FROM healer_ddl.mesh_publications_of(objid)) OR objid IN (SELECT healer_ddl.configuration_tables(extension)))
+		AND NOT healer_ddl.is_replicated(objid));
 BEGIN
 	PERFORM healer_ddl.record_statement('', jsonb_build_object('script', 'end', 'new', made::text[]));
 	PERFORM healer_ddl.replicate(t) FROM unnest(made) t;

@@ -84,7 +84,7 @@ BEGIN
 				sql := regexp_replace(sql, '\mconcurrently\M', '', 'i');
 			WHEN duplicate_table OR duplicate_column OR duplicate_object OR duplicate_function OR duplicate_schema OR invalid_table_definition
 				OR undefined_table OR undefined_column OR undefined_object OR undefined_function OR invalid_schema_name THEN
-				IF NOT healer_ddl.has_outcome(r) THEN
+				IF NOT healer_ddl.has_outcome(r) OR SQLSTATE = '42704' AND healer_ddl.lacks_role(r, SQLERRM) THEN
 					RAISE;
 				END IF;
 				RAISE WARNING 'healer: a schema change of another node is passed over: %', SQLERRM USING DETAIL = left(sql, 1000);
@@ -133,6 +133,7 @@ BEGIN
 		RETURN false;
 	END IF;
 	PERFORM healer_ddl.end_filling();
+	PERFORM healer_ddl.provide_roles(r) WHERE r ? 'roles';
 	IF r ->> 'kind' = 'rows' THEN
 		INSERT INTO healer_ddl.staged VALUES (r -> 'rows');
 		RETURN false;

@@ -7,7 +7,7 @@ CREATE CONSTRAINT TRIGGER at_commit AFTER INSERT ON healer_ddl.pending INITIALLY
 ALTER TABLE healer_ddl.pending ENABLE ALWAYS TRIGGER at_commit;
 
 -- Operators give every table without a key this identity, often by a loop on one node. So that changes nothing here.
-FOR name IN VALUES ('staged'), ('pending'), ('keyless'), ('recent') LOOP
+FOR name IN VALUES ('staged'), ('pending'), ('keyless'), ('recent'), ('role_changes') LOOP
 	EXECUTE format('ALTER TABLE healer_ddl.%I REPLICA IDENTITY FULL', name);
 END LOOP;
 
@@ -16,7 +16,8 @@ FOR name IN
 	SELECT 'PUBLIC' UNION SELECT a.grantee::regrole::text FROM pg_default_acl, aclexplode(defaclacl) a WHERE defaclnamespace = 0 AND a.grantee NOT IN (0, defaclrole)
 LOOP
 	EXECUTE format('REVOKE ALL ON SCHEMA healer_ddl FROM %1$s; REVOKE ALL ON ALL FUNCTIONS IN SCHEMA healer_ddl FROM %1$s;
-		REVOKE ALL ON ALL SEQUENCES IN SCHEMA healer_ddl FROM %1$s; REVOKE ALL ON healer_ddl.staged, healer_ddl.pending, healer_ddl.keyless, healer_ddl.skipped, healer_ddl.recent FROM %1$s', name);
+		REVOKE ALL ON ALL SEQUENCES IN SCHEMA healer_ddl FROM %1$s; REVOKE ALL ON healer_ddl.staged, healer_ddl.pending, healer_ddl.keyless, healer_ddl.skipped, healer_ddl.recent,
+		healer_ddl.role_changes FROM %1$s', name);
 END LOOP;
 GRANT USAGE ON SCHEMA healer_ddl TO PUBLIC;
 GRANT SELECT ON ALL TABLES IN SCHEMA healer_ddl TO PUBLIC;
@@ -24,7 +25,7 @@ GRANT SELECT ON ALL SEQUENCES IN SCHEMA healer_ddl TO PUBLIC;
 GRANT EXECUTE ON FUNCTION healer_ddl.receiving, healer_ddl.announce_columns TO PUBLIC;
 EXECUTE format('GRANT EXECUTE ON FUNCTION healer_ddl.state, healer_ddl.exempt_workers, healer_ddl.restart_workers, healer_ddl.publish, healer_ddl.subscribe,
 	healer_ddl.configure, healer_ddl.skip, healer_ddl.tidy, healer_ddl.fit_workers, healer_ddl.record_event_triggers, healer_ddl.uninstall,
-	healer_ddl.login_state, healer_ddl.fit_login_trigger, healer_ddl.renew_permit, healer_ddl.revoke_permit, healer_ddl.end_shut_out TO %I', agent);
+	healer_ddl.skip_oids, healer_ddl.login_state, healer_ddl.fit_login_trigger, healer_ddl.renew_permit, healer_ddl.revoke_permit, healer_ddl.end_shut_out TO %I', agent);
 
 -- Triggers fire in the order of their names. These come before the application's, whose own commands may build on the recorded one.
 -- They fire ALWAYS, because migrations set session_replication_role to get past foreign keys.

@@ -1,0 +1,58 @@
+package roles
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"healer/topology"
+)
+
+// Findings describes, for the primary, how each of the other nodes differs from it.
+func (m Mesh) Findings(differences map[string][]Change) (found []topology.Finding) {
+	remedy := "make the change there as a superuser, after SET default_transaction_read_only = off"
+	if detail := describe(differences, true); detail != "" {
+		found = append(found, topology.Finding{Code: "local_roles_differ", Detail: detail, Remedy: "if that is not meant, " + remedy})
+	}
+	if !m.Copy {
+		remedy = "let agents copy roles and settings (docs/roles.md); or " + remedy
+	}
+	if detail := describe(differences, false); detail != "" {
+		found = append(found, topology.Finding{Code: "roles_differ", Detail: detail, Remedy: remedy + "; or list the role under roles.local"})
+	}
+	return found
+}
+
+func describe(differences map[string][]Change, local bool) string {
+	const most = 5
+	var parts []string
+	for _, node := range slices.Sorted(maps.Keys(differences)) {
+		names := named(differences[node], local)
+		if len(names) > most {
+			names = append(names[:most], fmt.Sprintf("and %d more", len(names)-most))
+		}
+		if len(names) > 0 {
+			parts = append(parts, fmt.Sprintf("a failover to %s would change %s", node, strings.Join(names, ", ")))
+		}
+	}
+	return strings.Join(parts, "; ")
+}
+
+// named leaves out the properties of a role that a node lacks.
+func named(changes []Change, local bool) (names []string) {
+	whole := map[string]bool{}
+	for _, c := range changes {
+		whole[c.Role] = whole[c.Role] || c.Kind == kindRole
+	}
+	for _, c := range changes {
+		switch {
+		case c.Local != local, whole[c.Role] && c.Kind != kindRole:
+		case c.Obstacle != "":
+			names = append(names, fmt.Sprintf("%s (%s)", c, c.Obstacle))
+		default:
+			names = append(names, c.String())
+		}
+	}
+	return names
+}

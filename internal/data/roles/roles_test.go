@@ -1,0 +1,155 @@
+package roles_test
+
+import (
+	"strings"
+	"testing"
+
+	"healer/internal/data/migration/journal"
+	"healer/internal/data/migration/journal/journaltest"
+	"healer/internal/data/roles"
+	"healer/internal/data/sequences"
+	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
+	"healer/postgres/grants"
+)
+
+// lab has a Healer that is no superuser, and servers that log and count all they can.
+type lab struct {
+	pgtest.Lab
+	roles roles.Mesh
+}
+
+func newLab(t *testing.T) lab {
+	t.Helper()
+	l := lab{Lab: pgtest.NewLab(t, localpg.Options{
+		Schema: []string{`CREATE ROLE healer LOGIN REPLICATION IN ROLE pg_read_all_stats; CREATE ROLE web LOGIN PASSWORD 'old'; CREATE ROLE leaver LOGIN;
+			CREATE ROLE loader IN ROLE pg_execute_server_program; CREATE TABLE invoice (id int PRIMARY KEY); CREATE EXTENSION pg_stat_statements`},
+		Conf: map[string]string{"log_statement": "all", "shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "all"},
+	})}
+	l.Everywhere(grants.Script("healer") + journal.Script("healer") + ";" + roles.Grant("healer"))
+	m := journaltest.Connect(l.Lab, "healer", journal.Settings{Record: true, Roles: true}, false)
+	l.roles = roles.Mesh{Servers: m.Servers, Local: []string{"mine"}, Copy: true}
+	l.follow("n1", 1, "n2", "n3")
+	return l
+}
+
+// follow does what the primary's agent does, and returns its findings.
+func (l lab) follow(primary string, term uint64, nodes ...string) (found string) {
+	l.Helper()
+	led, _, err := l.roles.Lead(l.Context(), primary, term, roles.State{})
+	l.Must(err)
+	left := map[string][]roles.Change{}
+	for _, node := range nodes {
+		left[node], err = l.roles.Follow(l.Context(), node, led)
+		l.Must(err)
+	}
+	for _, f := range l.roles.Findings(left) {
+		found += f.Code + ": " + f.Detail + "\n"
+	}
+	return found
+}
+
+const everything = `SELECT string_agg(line, E'\n' ORDER BY line) FROM (
+	SELECT (to_jsonb(a) - 'oid')::text FROM pg_authid a WHERE oid >= 16384
+	UNION ALL SELECT concat_ws(' ', roleid::regrole, member::regrole, grantor::regrole, admin_option, inherit_option, set_option) FROM pg_auth_members
+	UNION ALL SELECT concat_ws(' ', setrole::regrole, setdatabase = 0, unnest(setconfig)) FROM pg_db_role_setting
+	UNION ALL SELECT unnest(datacl)::text FROM pg_database UNION ALL SELECT unnest(relacl)::text FROM pg_class WHERE relname = 'invoice'
+	UNION ALL SELECT defaclacl::text FROM pg_default_acl UNION ALL SELECT description FROM pg_shdescription) lines(line)`
+
+func (l lab) alike(a, b string) {
+	l.Helper()
+	if got, want := l.Text(b, everything), l.Text(a, everything); got != want {
+		l.Fatalf("%s has\n%s\nbut %s has\n%s", b, got, a, want)
+	}
+}
+
+func TestRolesFollow(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	for _, sql := range []string{
+		`ALTER ROLE web PASSWORD 'new' CONNECTION LIMIT 5 VALID UNTIL '2040-01-01 12:00+09'; ALTER ROLE leaver NOLOGIN`,
+		`SET LOCAL password_encryption = md5; CREATE ROLE "O'Neil ""x""" LOGIN NOINHERIT CREATEDB PASSWORD 'weak' IN ROLE web, pg_monitor`,
+		`CREATE ROLE auditor; GRANT SELECT ON invoice TO auditor; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO auditor`,
+		`ALTER ROLE auditor RENAME TO inspector; GRANT UPDATE ON invoice TO inspector`,
+		`ALTER ROLE inspector RENAME TO reviewer`,
+		`ALTER ROLE reviewer RENAME TO former; CREATE ROLE reviewer LOGIN`,
+		`ALTER ROLE former RENAME TO x; ALTER ROLE reviewer RENAME TO former; ALTER ROLE x RENAME TO reviewer`,
+		`DROP ROLE former; CREATE ROLE former; GRANT DELETE ON invoice TO former`,
+		`CREATE ROLE boss CREATEROLE; SET LOCAL ROLE boss; CREATE ROLE team; GRANT team TO web WITH ADMIN OPTION, SET FALSE`,
+		`ALTER DATABASE app SET search_path = "$user", "a, b", public; ALTER ROLE web SET "app.Secret" = 'it''s=1'; ALTER ROLE web IN DATABASE app SET search_path = ''`,
+		`ALTER DATABASE app SET TimeZone = 'Asia/Tokyo'; ALTER ROLE web SET DateStyle = 'SQL, DMY'`,
+		`GRANT CONNECT ON DATABASE app TO healer, web; REVOKE ALL ON DATABASE app FROM PUBLIC`,
+		`ALTER ROLE web RESET ALL; ALTER ROLE web PASSWORD NULL; REVOKE team FROM web GRANTED BY boss; DROP OWNED BY reviewer; DROP ROLE reviewer, leaver`,
+		`CREATE ROLE brief; GRANT SELECT ON invoice TO brief; REVOKE ALL ON invoice FROM brief; DROP ROLE brief`,
+	} {
+		l.Exec("n1", sql)
+		l.CaughtUp()
+		if found := l.follow("n1", 1, "n2"); found != "" {
+			t.Fatalf("after %s: %s", sql, found)
+		}
+		l.alike("n1", "n2")
+	}
+	const hashes = `SCRAM-SHA-256\$\d|md5[0-9a-f]{32}`
+	if l.Text("n2", "SELECT (EXISTS (SELECT FROM pg_stat_statements WHERE query ~ $1) OR pg_read_file($2) ~ $1)::text", hashes, l.Mesh.Node("n2").LogFile()) != "false" {
+		t.Error("a hash is in the server's log or statistics")
+	}
+
+	t.Log("n3 has missed all that, and succeeds n1, which is lost")
+	l.Must(l.roles.TakeOver(t.Context(), "n3", "", []string{"n2"}))
+	l.alike("n1", "n3")
+	stale, _, err := l.roles.Lead(t.Context(), "n1", 1, roles.State{})
+	l.Must(err)
+	l.follow("n3", 2, "n1", "n2")
+	if _, err := l.roles.Follow(t.Context(), "n2", stale); err == nil || !strings.Contains(err.Error(), "a later primary") {
+		t.Errorf("the agent of the old primary gets %v", err)
+	}
+
+	t.Log("a switchover follows a change at once")
+	l.Exec("n3", "ALTER ROLE web NOLOGIN")
+	l.Must(l.roles.TakeOver(t.Context(), "n1", "n3", []string{"n2", "n3"}))
+	l.alike("n3", "n1")
+}
+
+func TestWhatLeadsToASuperuserIsOnlyReported(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	l.Exec("n2", "CREATE ROLE reports LOGIN")
+	before := l.Text("n2", everything)
+	l.Exec("n1", `CREATE ROLE root SUPERUSER; CREATE ROLE mine; ALTER ROLE loader LOGIN PASSWORD 'x'; GRANT loader TO healer;
+		ALTER DATABASE app SET dynamic_library_path = '$libdir:/tmp'`)
+	const refused = " (only a superuser may change that), "
+	want := `local_roles_differ: a failover to n2 would change role "mine", role "root"` + "\n" +
+		`roles_differ: a failover to n2 would change dynamic_library_path of the database` + refused + `the membership of role "healer" in "loader"` + refused +
+		`LOGIN of role "loader"` + refused + `role "reports" (it did not come from a primary, so agents do not drop it)` + "\n"
+	if got := l.follow("n1", 1, "n2"); got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+	l.Exec("n2", `SET LOCAL ROLE healer; INSERT INTO healer_ddl.role_changes VALUES ('[
+		{"kind": "attribute", "role": "web", "name": "SUPERUSER", "value": "true"}, {"kind": "attribute", "role": "postgres", "name": "PASSWORD", "value": "x"},
+		{"kind": "membership", "role": "web", "name": "postgres", "value": "set"}, {"kind": "setting", "role": "web", "name": "plpgsql.variable_conflict", "value": "error"}]');
+		SELECT healer_ddl.follow_roles(healer_ddl.role_secrets() - 'passwords')`)
+	l.roles.Copy = false
+	l.Exec("n1", "ALTER ROLE leaver NOLOGIN")
+	if got := l.follow("n1", 1, "n2"); !strings.Contains(got, `LOGIN of role "leaver"`) {
+		t.Errorf("without roles.follow: %s", got)
+	}
+	if after := l.Text("n2", everything); after != before {
+		t.Errorf("n2 had\n%s\nand now has\n%s", before, after)
+	}
+}
+
+func TestSuccessorGivesLargeObjectsOtherOIDs(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	next, err := sequences.NextOID(t.Context(), l.roles.Servers["n1"])
+	l.Must(err)
+	_, err = sequences.PassOIDs(t.Context(), l.roles.Servers["n2"], next)
+	l.Must(err)
+	last := l.Text("n1", "SELECT max(lo_create(0)) FROM generate_series(1, 1000)")
+	if l.Text("n2", "SELECT (lo_create(0) > "+last+")::text") != "true" {
+		t.Errorf("n2 uses an OID below %s", last)
+	}
+}

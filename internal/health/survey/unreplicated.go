@@ -1,0 +1,28 @@
+package survey
+
+import (
+	"context"
+	"slices"
+
+	"healer/internal/health"
+	"healer/topology"
+)
+
+// unreplicatedSQL selects a health.Unreplicated, with all lasting slots.
+const unreplicatedSQL = `SELECT jsonb_build_object(` + besideTablesSQL + `,
+	'slots', ARRAY(SELECT slot_name FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary AND slot_name !~ '^pg_\d+_sync_' ORDER BY 1),
+	'tables', ARRAY(SELECT (pg_identify_object(c.tableoid, c.oid, 0)).identity FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig)
+		WHERE relkind = 'r' AND c.oid NOT IN (SELECT srrelid FROM pg_subscription_rel) ORDER BY 1))`
+
+const besideTablesSQL = `'large_objects', EXISTS (SELECT FROM pg_largeobject_metadata),
+	'databases', ARRAY(SELECT quote_ident(datname) FROM pg_database
+		WHERE datallowconn AND NOT datistemplate AND datname NOT IN (current_database(), 'postgres') ORDER BY 1)`
+
+// Unreplicated reads what the primary has that no other node gets.
+func (s Survey) Unreplicated(ctx context.Context, n topology.NodeState) (u health.Unreplicated, _ error) {
+	err := s.Servers[n.Name].JSON(ctx, &u, unreplicatedSQL)
+	u.Slots = slices.DeleteFunc(u.Slots, func(name string) bool {
+		return !slices.ContainsFunc(n.Slots, func(slot topology.Slot) bool { return slot.Name == name && slot.Kind == topology.SlotForeign })
+	})
+	return u, err
+}
