@@ -28,6 +28,8 @@ type tenure struct {
 	// progress is that in the takeover's table, with this value of step.endsTerms.
 	progress
 	endsTerms bool
+	// closedAt is since when the predecessors have had no clients.
+	closedAt time.Time
 
 	// serving is the progress in the table for serving. It begins when the takeover is complete.
 	serving progress

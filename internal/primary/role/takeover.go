@@ -85,8 +85,23 @@ func (s *step) yieldsToBetter(origins []string, waitingSince time.Time) bool {
 	return true
 }
 
-// predecessorsClosed skips a server for as long as it cannot be reached.
-func (s *step) predecessorsClosed(since time.Time) (why string) {
+// predecessorsClosed also begins the wait of hasLiveTransactions, which depends on no row in between. Between distant nodes that saves
+// clients two round trips.
+func (s *step) predecessorsClosed(since time.Time) string {
+	t := s.tenure
+	if why := s.closePredecessors(since); why != "" {
+		t.closedAt = time.Time{}
+		return why
+	}
+	if t.closedAt.Before(since) {
+		t.closedAt = s.Now
+	}
+	s.applied(s.task(AwaitApplied, "takeover"), t.live(), t.closedAt)
+	return ""
+}
+
+// closePredecessors skips a server for as long as it cannot be reached.
+func (s *step) closePredecessors(since time.Time) (why string) {
 	if !s.hasClients() || !s.Policy.EndsSessions {
 		return ""
 	}
@@ -155,7 +170,7 @@ func (s *step) hasSchema(since time.Time) string {
 }
 
 func (s *step) hasLiveTransactions(since time.Time) string {
-	why := s.applied(s.task(AwaitApplied, "takeover"), s.tenure.live(), since)
+	why := s.applied(s.task(AwaitApplied, "takeover"), s.tenure.live(), cmp.Or(s.tenure.closedAt, since))
 	if why != "" {
 		s.yieldsToBetter(s.tenure.predecessors, since)
 	}
