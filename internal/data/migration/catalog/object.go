@@ -43,7 +43,7 @@ const (
 	// OwnedBy is the OWNED BY link from its parent, a sequence, to a column.
 	OwnedBy Kind = "owning column"
 	// Other is an object that is read and compared but that Healer cannot create, such as an aggregate, an operator or a foreign
-	// table. Its name includes its type.
+	// table. Only its owner can be changed. Its name includes its type.
 	Other Kind = "other"
 )
 

@@ -120,24 +120,24 @@ FROM pg_extension e WHERE e.extname NOT IN ('plpgsql', 'pglogical', 'spock') ORD
 // otherQuery selects the objects of kind Other. They have no parent, because their names are schema-qualified.
 func otherQuery() string {
 	var parts []string
-	for _, c := range [][3]string{
-		{"pg_proc", "prokind = 'a'", "(SELECT ROW(aggtransfn, aggfinalfn, aggtranstype::regtype, agginitval)::text FROM pg_aggregate WHERE aggfnoid = x.oid)"},
-		{"pg_type", "typtype IN ('b', 'r') AND typarray <> 0", "(SELECT rngsubtype::regtype::text FROM pg_range WHERE rngtypid = x.oid)"},
-		{"pg_class", "relkind = 'f'", "(SELECT string_agg(format('%I %s', attname, format_type(atttypid, atttypmod)), ', ' ORDER BY attname) FROM pg_attribute WHERE attrelid = x.oid AND attnum > 0 AND NOT attisdropped)"},
-		{"pg_operator", "true", "oprcode::text"},
-		{"pg_cast", "true", "ROW(castfunc::regprocedure, castcontext, castmethod)::text"},
-		{"pg_opclass", "true", "opcintype::regtype::text"},
-		{"pg_conversion", "true", "conproc::text"},
-		{"pg_ts_config", "true", "(SELECT string_agg(ROW(maptokentype, mapdict::regdictionary)::text, '' ORDER BY maptokentype, mapseqno) FROM pg_ts_config_map WHERE mapcfg = x.oid)"},
-		{"pg_ts_dict", "true", "dictinitoption"},
-		{"pg_event_trigger", "evtname !~ '^_" + schema.JournalSchema + "_'", "ROW(evtevent, evtfoid::regproc, evtenabled, evttags)::text"},
-		{"pg_foreign_server", "true", "''"},
-		{"pg_default_acl", "true", `(SELECT string_agg(regexp_replace(a::text, '=([^=/]*)m\*?([^=/]*)/', '=\1\2/'), ',' ORDER BY a::text COLLATE "C") FROM unnest(defaclacl) a)`},
+	for _, c := range []struct{ class, owner, condition, definition string }{
+		{"pg_proc", "proowner", "prokind = 'a'", "(SELECT ROW(aggtransfn, aggfinalfn, aggtranstype::regtype, agginitval)::text FROM pg_aggregate WHERE aggfnoid = x.oid)"},
+		{"pg_type", "typowner", "typtype IN ('b', 'r') AND typarray <> 0", "(SELECT rngsubtype::regtype::text FROM pg_range WHERE rngtypid = x.oid)"},
+		{"pg_class", "relowner", "relkind = 'f'", "(SELECT string_agg(format('%I %s', attname, format_type(atttypid, atttypmod)), ', ' ORDER BY attname) FROM pg_attribute WHERE attrelid = x.oid AND attnum > 0 AND NOT attisdropped)"},
+		{"pg_operator", "oprowner", "true", "oprcode::text"},
+		{"pg_cast", "NULL", "true", "ROW(castfunc::regprocedure, castcontext, castmethod)::text"},
+		{"pg_opclass", "opcowner", "true", "opcintype::regtype::text"},
+		{"pg_conversion", "conowner", "true", "conproc::text"},
+		{"pg_ts_config", "cfgowner", "true", "(SELECT string_agg(ROW(maptokentype, mapdict::regdictionary)::text, '' ORDER BY maptokentype, mapseqno) FROM pg_ts_config_map WHERE mapcfg = x.oid)"},
+		{"pg_ts_dict", "dictowner", "true", "dictinitoption"},
+		{"pg_event_trigger", "evtowner", "evtname !~ '^_" + schema.JournalSchema + "_'", "ROW(evtevent, evtfoid::regproc, evtenabled, evttags)::text"},
+		{"pg_foreign_server", "srvowner", "true", "''"},
+		{"pg_default_acl", "NULL", "true", `(SELECT string_agg(regexp_replace(a::text, '=([^=/]*)m\*?([^=/]*)/', '=\1\2/'), ',' ORDER BY a::text COLLATE "C") FROM unnest(defaclacl) a)`},
 	} {
-		parts = append(parts, "SELECT '"+c[0]+"'::regclass::oid, x.oid, "+c[2]+" FROM "+c[0]+" x WHERE x.oid >= "+firstUserOID+" AND "+c[1])
+		parts = append(parts, "SELECT '"+c.class+"'::regclass::oid, x.oid, "+c.owner+"::oid, "+c.definition+" FROM "+c.class+" x WHERE x.oid >= "+firstUserOID+" AND "+c.condition)
 	}
-	return `SELECT o.class, o.oid, 0, 0, 0, 0, 'other', i.type || ' ' || i.identity, o.definition, md5(o.definition) FROM (SELECT * FROM (` +
-		strings.Join(parts, " UNION ALL ") + `) o(class, oid, definition)
+	return `SELECT o.class, o.oid, 0, 0, 0, 0, 'other', i.type || ' ' || i.identity, o.definition, md5(o.definition)` + owner("o.owner") + ` FROM (SELECT * FROM (` +
+		strings.Join(parts, " UNION ALL ") + `) o(class, oid, owner, definition)
 WHERE NOT EXISTS (SELECT FROM pg_depend d WHERE d.classid = o.class AND d.objid = o.oid AND d.deptype IN ('e', 'i')) OFFSET 0) o,
 pg_identify_object(o.class, o.oid, 0) i WHERE i.schema IS NULL OR i.schema !~ '^pg_' ORDER BY 8`
 }

@@ -58,7 +58,7 @@ func (p *planner) decide(m *match) {
 	case m.have != nil && m.had == nil && m.is(catalog.Column) && !m.have.Has(catalog.Inherited) && p.ofHave.match[m.have.Parent].action == remove:
 		p.ofHave.match[m.have.Parent].clash("it was dropped on one node and got a column on the other")
 	}
-	if m.is(catalog.Other) && m.pending() && !m.conflict && (m.up == nil || m.up.action != remove) {
+	if m.is(catalog.Other) && (m.action != keep || m.moved || m.problem != "") && !m.conflict && (m.up == nil || m.up.action != remove) {
 		m.refuse("Healer does not carry objects of this kind")
 	}
 }

@@ -68,6 +68,18 @@ func TestPartsOfAForeignTable(t *testing.T) {
 	p.sameDumps()
 }
 
+func TestOwnersOfObjectsThatHealerCannotCreate(t *testing.T) {
+	server := start(t, 0)
+	p := newPair(t, server, server, shop+`; CREATE TYPE span AS RANGE (subtype = float8); CREATE AGGREGATE total(int) (sfunc = int4pl, stype = int);
+		CREATE OPERATOR ## (leftarg = int, rightarg = int, function = int4pl); CREATE TEXT SEARCH CONFIGURATION plain (COPY = simple)`)
+	deployment{
+		sql: `ALTER TYPE span OWNER TO "Read er"; ALTER AGGREGATE total(int) OWNER TO "Read er"; ALTER OPERATOR ## (int, int) OWNER TO "Read er";
+			ALTER TEXT SEARCH CONFIGURATION plain OWNER TO "Read er"`,
+		words: "OWNER TO",
+	}.check(t, p)
+	p.sameDumps()
+}
+
 func TestMigrations(t *testing.T) {
 	pgtest.Exhaustive(t)
 	server := start(t, 0)

@@ -58,6 +58,22 @@ func TestTriggersDoNoHarm(t *testing.T) {
 		l.migrate("CREATE TABLE part (); CREATE TABLE whole (p part); GRANT SELECT ON first TO reader", "DROP TABLE part, whole", "DROP OWNED BY reader")
 		l.expect("n2", "SELECT to_regclass('whole') IS NULL AND NOT has_table_privilege('reader', 'first', 'SELECT')", "true")
 	})
+	t.Run("what was reassigned is not dropped", func(t *testing.T) {
+		l := mesh.with(t)
+		l.Everywhere("CREATE ROLE leaver; GRANT CREATE ON DATABASE app TO leaver")
+		l.migrate(`SET ROLE leaver; CREATE SCHEMA left_behind; CREATE EXTENSION citext SCHEMA left_behind; CREATE TYPE left_behind.span AS RANGE (subtype = float8);
+			CREATE TABLE left_behind.work (id serial PRIMARY KEY, name left_behind.citext); INSERT INTO left_behind.work (name) VALUES ('kept')`)
+		l.migrate("REASSIGN OWNED BY leaver TO postgres; DROP OWNED BY leaver")
+		l.expect("n2", "SELECT name FROM left_behind.work", "kept")
+		l.Everywhere("DROP ROLE leaver")
+	})
+	t.Run("SESSION_USER is the client's", func(t *testing.T) {
+		l := mesh.with(t)
+		l.migrate("SET SESSION AUTHORIZATION app; CREATE SCHEMA AUTHORIZATION SESSION_USER; CREATE TABLE app.seen (who name DEFAULT SESSION_USER)",
+			"CREATE POLICY own ON app.seen TO SESSION_USER USING (who = SESSION_USER); REVOKE TRUNCATE ON app.seen FROM SESSION_USER")
+		l.expect("n2", "SELECT concat(roles, qual, has_table_privilege('app', 'app.seen', 'TRUNCATE')) FROM pg_policies", "{app}(who = SESSION_USER)f")
+		l.migrate("DROP SCHEMA app CASCADE")
+	})
 	t.Run("an append-only table gets the values of a new column", func(t *testing.T) {
 		l := mesh.with(t)
 		l.migrate("SET ROLE app; CREATE TABLE entry (id int PRIMARY KEY); INSERT INTO entry VALUES (1); REVOKE UPDATE, DELETE ON entry FROM app",

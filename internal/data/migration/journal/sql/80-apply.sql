@@ -61,6 +61,7 @@ BEGIN
 			PERFORM healer_ddl.unpublish(rel, r ->> 'role') WHERE r ? 'unlogged';
 			PERFORM healer_ddl.clear_unlogged(oid, r ->> 'role') FROM pg_class
 			WHERE r ? 'logged' AND oid = to_regclass(r #>> '{new,0}') AND pg_has_role(r ->> 'role', relowner, 'USAGE');
+			PERFORM healer_ddl.reassign_owned(r) WHERE r ? 'owners';
 			PERFORM healer_ddl.run(r ->> 'role', sql, coalesce(r -> 'settings', '{}'));
 			PERFORM healer_ddl.watch_backfills(oid, ARRAY(SELECT jsonb_array_elements_text(r -> 'added')))
 			FROM pg_class WHERE oid = rel AND r ? 'added' AND pg_has_role(r ->> 'role', relowner, 'USAGE');
