@@ -58,6 +58,12 @@ func (r *filling) readDump(ctx context.Context, bin string) (d dump, err error) 
 	if err == nil {
 		d.beforeRows, err = r.withExtensionOwners(ctx, d.beforeRows)
 	}
+	if err == nil {
+		d.beforeRows, err = r.withLentSchemas(ctx, d.beforeRows, false)
+	}
+	if err == nil {
+		d.afterRows, err = r.withLentSchemas(ctx, d.afterRows, true)
+	}
 	return d, err
 }
 

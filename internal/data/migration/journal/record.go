@@ -93,10 +93,9 @@ func (f Failure) Code() string {
 // ForgetsOrigin.
 func (f Failure) NeedsAgent() bool { return f.Code() == "HL001" }
 
-// LacksObject reports whether the statement failed because the node's schema differs from the one that the origin had.
-func (f Failure) LacksObject() bool {
-	return f.Code() == "3F000" || strings.HasPrefix(f.Code(), "42") && f.Code() != "42501"
-}
+// LacksObject reports whether the statement failed because the node's schema differs from the one that the origin had. That
+// includes a missing privilege, because REASSIGN OWNED is not recorded.
+func (f Failure) LacksObject() bool { return f.Code() == "3F000" || strings.HasPrefix(f.Code(), "42") }
 
 // Remedy tells the operator what to do on the node.
 func (f Failure) Remedy(node string) string {
