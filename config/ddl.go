@@ -1,5 +1,7 @@
 package config
 
+import "regexp"
+
 // SchemaHealing says what agents do when the schema of one node has changed.
 type SchemaHealing string
 
@@ -18,6 +20,8 @@ type Schema struct {
 	Local []string
 	// Trust names the roles whose functions may be carried although Healer would run them with its own rights.
 	Trust []string
+	// OutsideReaders names the replication slots whose readers can take the rows of healer_ddl.journal.
+	OutsideReaders []string
 	// Triggers is the key ddl_triggers: event triggers in the database replicate schema changes in order with the rows.
 	Triggers bool
 }
@@ -37,6 +41,21 @@ func schemaSection(s *Schema) func(value) {
 				})
 			}},
 			{name: "trust", read: roleNames(&s.Trust)},
+			{name: "outside_readers", read: slotNames(&s.OutsideReaders)},
+		})
+	}
+}
+
+func slotNames(into *[]string) func(value) {
+	valid := regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
+	return func(v value) {
+		v.list(func(_ int, item value) {
+			switch name, ok := item.word(); {
+			case ok && !valid.MatchString(name):
+				item.bad("is not the name of a replication slot", "write it as in pg_replication_slots, without the node's name")
+			case ok:
+				*into = append(*into, name)
+			}
 		})
 	}
 }

@@ -58,13 +58,19 @@ func (d *schemaSync) keepTriggers(ctx context.Context) {
 	}
 }
 
-// subscriptionSummary returns a string that changes whenever a node's reachability, identity, release or subscriptions change.
+// subscriptionSummary returns a string that changes whenever a node's reachability, identity, release, subscriptions or
+// outside readers change.
 func subscriptionSummary(obs topology.Observation) string {
 	var b strings.Builder
 	for _, n := range obs.Nodes {
 		fmt.Fprint(&b, n.Name, n.Reachable, n.InRecovery, n.Identity, n.Version)
 		for _, s := range n.Subscriptions {
 			fmt.Fprint(&b, s.ID, s.Provider, s.Publications)
+		}
+		for _, s := range n.Slots {
+			if s.Kind == topology.SlotForeign {
+				fmt.Fprint(&b, s.Name, s.Active)
+			}
 		}
 	}
 	return b.String()

@@ -93,6 +93,7 @@ func table() []entry {
 		{clusterSize, doctor},
 		{noProfile, doctor},
 		{noTriggersKey, doctor},
+		{eachNode(outsideReaders), doctor},
 	}
 }
 

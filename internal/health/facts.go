@@ -82,6 +82,8 @@ type Server struct {
 	SchemaGrants []string `json:"-"`
 	// Journal is the state of the event triggers, if the configuration asks for them.
 	Journal *journal.State `json:"-"`
+	// Readers are those outside the mesh that get the journal's rows. They are read with Journal.
+	Readers journal.Readers `json:"-"`
 	// CannotSubscribe is why Healer's role could not recreate the node's subscriptions. It is read if agents are configured to
 	// readmit nodes.
 	CannotSubscribe *topology.Fault `json:"-"`

@@ -2,6 +2,7 @@ package health
 
 import (
 	"slices"
+	"strings"
 
 	"healer/config"
 	"healer/internal/data/migration/journal"
@@ -77,6 +78,29 @@ func triggers(f Facts, n topology.NodeState) []Finding {
 		return nil
 	}
 	return []Finding{found}
+}
+
+// outsideReaders says what a reader outside the mesh needs before a migration is recorded, or before it subscribes.
+func outsideReaders(f Facts, n topology.NodeState) (found []Finding) {
+	server, listed := f.Servers[n.Name], f.Config.Schema.OutsideReaders
+	slots := slices.DeleteFunc(slices.Clone(server.Readers.Exposed), func(slot string) bool { return slices.Contains(listed, slot) })
+	if len(slots) > 0 {
+		found = append(found, Finding{
+			Node: n.Name, Code: "outside_reader", Severity: Warning,
+			Detail: "the readers of the slots " + strings.Join(slots, ", ") + " may get the rows of healer_ddl.journal, at which a subscriber without that table stops. " +
+				"Until they are prepared, agents keep migrations from being recorded, so these are not replicated in order with the rows",
+			Remedy: "on each such subscriber run `" + journal.SubscriberSQL + "`, and let any other reader ignore that table; then set `outside_readers: [" +
+				strings.Join(slices.Concat(listed, slots), ", ") + "]` under `schema`, and reload the agents",
+		})
+	}
+	if names := server.Readers.Publications; len(names) > 0 {
+		found = append(found, Finding{
+			Node: n.Name, Code: "journal_published", Severity: Info,
+			Detail: "the publications " + strings.Join(names, ", ") + " include healer_ddl.journal, so CREATE SUBSCRIPTION and REFRESH PUBLICATION fail on a server without that table",
+			Remedy: "on such a server, first run `" + journal.SubscriberSQL + "`",
+		})
+	}
+	return found
 }
 
 // allHaveTriggers reports whether all nodes have the event triggers. If not, another finding explains why no node records.

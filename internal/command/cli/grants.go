@@ -34,11 +34,15 @@ and again when a replicated object gets a new owner:
 
     healer grants --config healer.yaml | psql -v ON_ERROR_STOP=1 -h n1 -d app
 
+The statement that installs the event triggers is compressed, so that the output fits
+into an argument of psql -c. To review it, pass --readable.
+
 With --role it needs no configuration file. docs/privileges.md explains each grant.`,
 		Args: NoArgs,
 	}
 	file, out := ConfigFlag(cmd), cmd.Flags().StringP("output", "o", "text", "how to write the result: `text|json`")
 	role := cmd.Flags().String("role", "healer", "the `ROLE` that the agents' DSNs name")
+	readable := cmd.Flags().Bool("readable", false, "do not compress the event triggers; too long for psql -c")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		// The first server needs its role before there is a file.
 		c, head := &config.Config{}, "To be run by a superuser in the database of each node"
@@ -49,7 +53,7 @@ With --role it needs no configuration file. docs/privileges.md explains each gra
 			head = fmt.Sprintf("Cluster %s: to be run by a superuser in the database of each of %s", c.Cluster, strings.Join(c.Names(), ", "))
 		}
 		statements, script := grants.Statements(*role), grants.Script(*role)
-		for _, s := range chosenGrants(c, *role) {
+		for _, s := range chosenGrants(c, *role, *readable) {
 			statements, script = append(statements, s), script+"\n-- "+s.Why+".\n"+s.SQL+";\n"
 		}
 		switch {
@@ -67,7 +71,7 @@ With --role it needs no configuration file. docs/privileges.md explains each gra
 }
 
 // chosenGrants are those that depend on the file. Without one they are those of the file that init writes by default.
-func chosenGrants(c *config.Config, role string) (out []grants.Statement) {
+func chosenGrants(c *config.Config, role string, readable bool) (out []grants.Statement) {
 	rebuilds := c.Recovery.Rebuild != config.ReadmitByHand
 	if rebuilds || c.Recovery.Readmit != config.ReadmitByHand {
 		out = append(out, subscribing(role))
@@ -98,12 +102,20 @@ func chosenGrants(c *config.Config, role string) (out []grants.Statement) {
 		out = append(out, ifAllowed("To keep the passwords of subscriptions out of pg_stat_statements", "SET ON PARAMETER pg_stat_statements.track_utility", role))
 	}
 	if c.Schema.Triggers || c.Cluster == "" {
-		out = append(out, grants.Statement{Why: "The event triggers that replicate schema changes. They rest until agents with ddl_triggers switch them on", SQL: journal.Script(role)})
+		out = append(out, eventTriggers(role, readable))
 	}
 	if c.Schema.Triggers && c.Roles.Follow {
 		out = append(out, grants.Statement{Why: "To give this node the primary's roles and passwords, except those that lead to a superuser's rights", SQL: roles.Grant(role)})
 	}
 	return out
+}
+
+func eventTriggers(role string, readable bool) grants.Statement {
+	const why = "The event triggers that replicate schema changes. They rest until agents with ddl_triggers switch them on"
+	if readable {
+		return grants.Statement{Why: why, SQL: journal.Script(role)}
+	}
+	return grants.Statement{Why: why + ". healer grants --readable prints them uncompressed", SQL: journal.Packed(role)}
 }
 
 // firstOwner does nothing on a server that has a peer.

@@ -55,14 +55,18 @@ func meshPublications(node string, obs topology.Observation) (names []string) {
 }
 
 // readJournal reads the state of the event triggers. A standby cannot tell it, because part of it is unlogged.
-func (s Survey) readJournal(ctx context.Context, n topology.NodeState, into *health.Server) error {
+func (s Survey) readJournal(ctx context.Context, n topology.NodeState, obs topology.Observation, into *health.Server) error {
 	if !s.Config.Schema.Triggers || s.Config.Schema.Heal != config.HealSchema || n.Engine != "" || n.InRecovery {
 		return nil
 	}
 	state, err := journal.Read(ctx, s.Servers[n.Name])
-	if err == nil {
-		into.Journal = &state
+	if err != nil {
+		return err
 	}
+	into.Journal = &state
+	known := state.Settings
+	known.Publications = append(meshPublications(n.Name, obs), known.Publications...)
+	into.Readers, err = journal.ReadReaders(ctx, s.Servers[n.Name], n, known)
 	return err
 }
 

@@ -93,7 +93,7 @@ func (s Survey) readNode(ctx context.Context, n topology.NodeState, obs topology
 	if err = s.readCommits(limited, n, obs, &into.Commits); err != nil {
 		return err
 	}
-	if err = s.readJournal(limited, n, &into.Server); err != nil {
+	if err = s.readJournal(limited, n, obs, &into.Server); err != nil {
 		return err
 	}
 	if _, blocked := n.Blocked(); blocked {

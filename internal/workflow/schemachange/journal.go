@@ -14,7 +14,7 @@ import (
 func Journal(c *config.Config, servers map[string]*postgres.Server, obs topology.Observation) journal.Mesh {
 	native := !slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool { return n.Engine != "" })
 	m := journal.Mesh{
-		Nodes: obs.Nodes, Servers: servers, ReadOnly: c.Writers == config.WritersPrimary,
+		Nodes: obs.Nodes, Servers: servers, ReadOnly: c.Writers == config.WritersPrimary, Prepared: c.Schema.OutsideReaders,
 		Settings: journal.Settings{Record: c.Schema.Triggers && c.Schema.Heal == config.HealSchema && native, Local: c.Schema.Local, Trust: c.Schema.Trust},
 	}
 	m.Settings.Roles, m.Settings.LocalRoles = c.Roles.Follow && m.ReadOnly, c.Roles.Local

@@ -29,6 +29,8 @@ type Mesh struct {
 	ReadOnly bool
 	// Primary is the node that serves, if that is known.
 	Primary string
+	// Prepared names the slots of outside readers that can take the journal's rows.
+	Prepared []string
 }
 
 // Connect brings the nodes to the wanted Settings, and reports whether it had to do anything. It installs the objects, publishes
@@ -47,21 +49,37 @@ func (m Mesh) Connect(ctx context.Context) (changed bool, _ error) {
 	m.Settings.Nodes = m.named(places, states)
 	m.Settings.Publications = m.publications(states)
 	configure := func(n topology.NodeState, s State) ([]call, error) { return m.configure(s, places[n.Name]) }
-	stages := []stage{install, m.publish, m.subscribe, configure, tidy, fit, m.recordEventTriggers}
 	begun := slices.ContainsFunc(states, func(s State) bool { return s.Settings.Record && len(s.Subscriptions) > 0 })
 	switch {
 	case !m.Settings.Record:
-		stages = []stage{configure, tidy}
+		return m.pass(ctx, nodes, states, configure, tidy)
 	case !begun && len(nodes) < len(m.Nodes):
 		return false, nil
 	}
+	changed, err = m.pass(ctx, nodes, states, install, m.publish, m.subscribe, pin)
+	if err != nil {
+		return changed, err
+	}
+	// From now on PostgreSQL refuses a new subscription of a server that lacks the journal's table, so no such reader is missed.
+	m.Settings, err = m.withReaders(ctx, nodes, states)
+	cannotWithhold := slices.ContainsFunc(states, func(s State) bool { return s.Version == firstVersion })
+	if err != nil || !begun && cannotWithhold && len(m.Settings.Withheld) > 0 {
+		return changed, err
+	}
+	more, err := m.pass(ctx, nodes, states, configure, tidy, fit, m.recordEventTriggers)
+	return changed || more, err
+}
+
+// pass runs each stage on all nodes, and reports whether there was anything to do.
+func (m Mesh) pass(ctx context.Context, nodes []topology.NodeState, states []State, stages ...stage) (changed bool, _ error) {
 	for _, stage := range stages {
 		did := make([]bool, len(nodes))
 		err := errors.Join(parallel.Errors(nodes, func(i int, n topology.NodeState) (err error) {
 			did[i], err = m.advance(ctx, stage, n, &states[i])
 			return err
 		})...)
-		if changed = changed || slices.Contains(did, true); err != nil {
+		changed = changed || slices.Contains(did, true)
+		if err != nil {
 			return changed, err
 		}
 	}
@@ -179,7 +197,7 @@ func run(ctx context.Context, s *postgres.Server, calls []call) error {
 func install(n topology.NodeState, s State) ([]call, error) {
 	switch {
 	case s.Superuser && (s.Version != Version() || s.Disabled):
-		return []call{{sql: script("current_user")}}, nil
+		return []call{{sql: script("current_user", source())}}, nil
 	case s.Installed():
 		return nil, nil
 	}
@@ -187,6 +205,13 @@ func install(n topology.NodeState, s State) ([]call, error) {
 		Class: topology.Permanent, Code: CodeMissing, Node: n.Name, Hint: "as a superuser there, run the SQL that healer grants prints",
 		Err: fmt.Errorf("%s lacks the event triggers, and Healer's role may not install them", n.Name),
 	}
+}
+
+func pin(_ topology.NodeState, s State) ([]call, error) {
+	if !s.Unpinned {
+		return nil, nil
+	}
+	return []call{{sql: "SELECT healer_ddl.pin_triggers()"}}, nil
 }
 
 func tidy(_ topology.NodeState, s State) ([]call, error) {

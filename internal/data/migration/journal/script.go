@@ -34,8 +34,8 @@ func source() string {
 // installed copies outdated and requires a superuser to install them again.
 func Version() string { return fmt.Sprintf("%.6x", sha256.Sum256([]byte(source()))) }
 
-// scriptSQL installs the source %[3]s, of version %[2]s, for the role %[1]s. It first drops the event triggers, so that they do
-// not fire for the installation itself.
+// scriptSQL installs the source %[3]s, of version %[2]s, for the role %[1]s. It first unpins and drops the event triggers, so
+// that they do not fire for the installation itself.
 const scriptSQL = `DO $healer$
 DECLARE
 	agent name := %[1]s;
@@ -54,6 +54,7 @@ SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL client_min_messages = warning;
 SET LOCAL check_function_bodies = off;
 SET LOCAL standard_conforming_strings = on;
+UPDATE pg_depend SET deptype = 'n' FROM pg_event_trigger e WHERE (classid, objid, deptype) = (e.tableoid, e.oid, 'i') AND starts_with(evtname, '_healer_ddl_');
 FOR name IN SELECT evtname FROM pg_event_trigger WHERE starts_with(evtname, '_healer_ddl_') LOOP
 	EXECUTE format('DROP EVENT TRIGGER %%I', name);
 END LOOP;
@@ -63,7 +64,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.version() RETURNS text LANGUAGE sql STABLE
 
 // Script returns the statement with which a superuser installs or upgrades the objects in a database, and allows Healer's role to
 // connect them. Nothing is recorded until Mesh.Connect has run. The statement does nothing where pglogical or Spock is installed.
-func Script(role string) string { return script(db.QuoteLiteral(role)) }
+func Script(role string) string { return script(db.QuoteLiteral(role), source()) }
 
 // script is Script with the role given as an SQL expression.
-func script(role string) string { return fmt.Sprintf(scriptSQL, role, Version(), source()) }
+func script(role, source string) string { return fmt.Sprintf(scriptSQL, role, Version(), source) }

@@ -25,11 +25,16 @@ type Settings struct {
 	Publications []string `json:"publications,omitempty"`
 	// Nodes maps each node's name to its place, so that a node can find its own name. Connect fills it in.
 	Nodes map[string]int `json:"nodes,omitempty"`
+	// Withheld has the slots, as NODE/SLOT, of outside readers that a record could stop. Nothing is recorded while there is one.
+	// Readers has the publications that each slot was last seen to read. Connect fills both in.
+	Withheld []string            `json:"withheld,omitempty"`
+	Readers  map[string][]string `json:"readers,omitempty"`
 }
 
 func (s Settings) equal(o Settings) bool {
 	return s.Record == o.Record && s.Places == o.Places && slices.Equal(s.Local, o.Local) && maps.Equal(s.Nodes, o.Nodes) &&
-		slices.Equal(s.Trust, o.Trust) && slices.Equal(s.Publications, o.Publications) && s.Roles == o.Roles && slices.Equal(s.LocalRoles, o.LocalRoles)
+		slices.Equal(s.Trust, o.Trust) && slices.Equal(s.Publications, o.Publications) && s.Roles == o.Roles && slices.Equal(s.LocalRoles, o.LocalRoles) &&
+		slices.Equal(s.Withheld, o.Withheld) && maps.EqualFunc(s.Readers, o.Readers, slices.Equal)
 }
 
 // State describes the journal's installation on one node.
@@ -53,6 +58,8 @@ type State struct {
 	Unfit bool `json:"unfit"`
 	// Unrecorded is set if the application's event triggers have changed since this node last recorded them.
 	Unrecorded bool `json:"unrecorded"`
+	// Unpinned is set if the restore of a dump could drop the event triggers.
+	Unpinned bool `json:"unpinned"`
 	// Disabled is set if somebody has disabled or dropped one of the event triggers.
 	Disabled bool    `json:"disabled"`
 	Failure  Failure `json:"failure"`
@@ -70,6 +77,12 @@ const installedSQL = `SELECT jsonb_build_object('superuser', (SELECT rolsuper FR
 	SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace JOIN pg_roles r ON r.oid = n.nspowner
 	WHERE n.nspname = 'healer_ddl' AND p.proname = 'state' AND r.rolsuper AND has_function_privilege(p.oid, 'EXECUTE')))`
 
+// firstVersion is that of the first released objects. Later ones report it too, and their own as "revision". Otherwise an agent of that
+// release would try to install its own over them, and fail to drop the pinned event triggers.
+const firstVersion = "7931c673ca8e"
+
+const stateSQL = `SELECT s || jsonb_build_object('version', coalesce(s -> 'revision', s -> 'version')) FROM healer_ddl.state() s`
+
 // Read reads whether and how the DDL journal is installed on a node.
 func Read(ctx context.Context, s *postgres.Server) (State, error) {
 	var found struct {
@@ -78,7 +91,7 @@ func Read(ctx context.Context, s *postgres.Server) (State, error) {
 	}
 	err := s.JSON(ctx, &found, installedSQL)
 	if err == nil && found.Installed {
-		err = s.JSON(ctx, &found.State, "SELECT healer_ddl.state()")
+		err = s.JSON(ctx, &found.State, stateSQL)
 	}
 	return found.State, err
 }

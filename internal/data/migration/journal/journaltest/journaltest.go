@@ -23,6 +23,15 @@ import (
 // observed mesh.
 func Connect(l pgtest.Lab, role string, s journal.Settings, readOnly bool, only ...string) journal.Mesh {
 	l.Helper()
+	m := Observe(l, role, s, readOnly, only...)
+	_, err := m.Connect(l.Context())
+	l.Must(err)
+	return m
+}
+
+// Observe returns the mesh that Connect would set up.
+func Observe(l pgtest.Lab, role string, s journal.Settings, readOnly bool, only ...string) journal.Mesh {
+	l.Helper()
 	servers := map[string]*postgres.Server{}
 	for _, n := range l.Mesh.Nodes() {
 		if len(only) > 0 && !slices.Contains(only, n.Name()) {
@@ -35,10 +44,7 @@ func Connect(l pgtest.Lab, role string, s journal.Settings, readOnly bool, only 
 	}
 	e := native.New(engine.Options{Cluster: "app", Servers: servers, Log: slog.New(slog.DiscardHandler)})
 	defer e.Close()
-	m := journal.Mesh{Nodes: e.ObserveAll(l.Context()).Nodes, Servers: servers, Settings: s, ReadOnly: readOnly}
-	_, err := m.Connect(l.Context())
-	l.Must(err)
-	return m
+	return journal.Mesh{Nodes: e.ObserveAll(l.Context()).Nodes, Servers: servers, Settings: s, ReadOnly: readOnly}
 }
 
 // ownLines matches the lines of a dump that differ between nodes by design.

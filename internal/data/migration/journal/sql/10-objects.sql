@@ -32,6 +32,11 @@ IF to_regprocedure('healer_ddl.settings()') IS NULL THEN
 	CREATE FUNCTION healer_ddl.settings() RETURNS jsonb LANGUAGE sql STABLE AS $$SELECT '{}'::pg_catalog.jsonb$$;
 END IF;
 
+-- Whether nothing may be recorded, because a record could stop a reader outside the mesh.
+CREATE OR REPLACE FUNCTION healer_ddl.withheld() RETURNS boolean LANGUAGE sql STABLE AS $$
+	SELECT healer_ddl.settings() ? 'withheld'
+$$;
+
 -- The subscriptions that receive the journal.
 CREATE OR REPLACE FUNCTION healer_ddl.subscriptions() RETURNS TABLE (id oid, owner oid) LANGUAGE sql STABLE AS $$
 	SELECT s.oid, s.subowner FROM pg_subscription_rel r JOIN pg_subscription s ON s.oid = r.srsubid

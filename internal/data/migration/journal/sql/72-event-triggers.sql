@@ -15,7 +15,7 @@ END IF;
 
 CREATE OR REPLACE FUNCTION healer_ddl.has_unrecorded_event_triggers() RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-	RETURN NOT healer_ddl.all_write() AND healer_ddl.event_triggers() <> healer_ddl.recorded_event_triggers() AND healer_ddl.active();
+	RETURN NOT healer_ddl.all_write() AND healer_ddl.event_triggers() <> healer_ddl.recorded_event_triggers() AND healer_ddl.active() AND NOT healer_ddl.withheld();
 END $$;
 
 -- The statements that make an event trigger on another node as it is here, or drop it.

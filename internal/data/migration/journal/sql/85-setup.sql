@@ -90,6 +90,7 @@ BEGIN
 	INSERT INTO pg_subscription_rel (srsubid, srrelid, srsubstate)
 	SELECT s.oid, 'healer_ddl.journal'::regclass, 'r' FROM pg_subscription s JOIN pg_database d ON d.oid = s.subdbid AND d.datname = current_database()
 	WHERE s.subname = ANY (subscriptions) AND s.oid NOT IN (SELECT id FROM healer_ddl.subscriptions());
+	PERFORM healer_ddl.pin_triggers();
 END $$;
 
 CREATE OR REPLACE FUNCTION healer_ddl.configure(settings jsonb, place integer) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
@@ -101,16 +102,16 @@ BEGIN
 	END IF;
 END $$;
 
--- What an agent has to know to see whether anything is to be done.
+-- What an agent has to know to see whether anything is to be done. The Go constant firstVersion explains the two versions.
 CREATE OR REPLACE FUNCTION healer_ddl.state() RETURNS jsonb LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 	WITH subscribed AS (SELECT s.subname, s.subowner FROM healer_ddl.subscriptions() j JOIN pg_subscription s ON s.oid = j.id)
-	SELECT jsonb_build_object('version', healer_ddl.version(), 'settings', healer_ddl.settings(), 'place', (SELECT last_value FROM healer_ddl.place),
+	SELECT jsonb_build_object('version', '7931c673ca8e', 'revision', healer_ddl.version(), 'settings', healer_ddl.settings(), 'place', (SELECT last_value FROM healer_ddl.place),
 		'publications', ARRAY(SELECT pubname FROM healer_ddl.publications_of('healer_ddl.journal'::regclass) WHERE pubinsert AND pubdelete),
 		'subscriptions', ARRAY(SELECT subname FROM subscribed, pg_class c WHERE c.oid = 'healer_ddl.journal'::regclass AND pg_has_role(subowner, c.relowner, 'SET')),
 		'untidy', healer_ddl.untidy(), 'failure', (SELECT last_value FROM healer_ddl.failure), 'read_only', ARRAY(SELECT healer_ddl.unexempt()),
 		'unfit', EXISTS (SELECT FROM healer_ddl.incomparable(NULL)) OR EXISTS (SELECT FROM healer_ddl.misowned()),
-		'unrecorded', healer_ddl.has_unrecorded_event_triggers(),
-		'disabled', (SELECT count(*) <> 6 FROM pg_event_trigger WHERE starts_with(evtname, '_healer_ddl_') AND evtenabled = 'A'))
+		'unrecorded', healer_ddl.has_unrecorded_event_triggers(), 'unpinned', healer_ddl.unpinned(),
+		'disabled', (SELECT count(*) <> 7 FROM pg_event_trigger WHERE starts_with(evtname, '_healer_ddl_') AND evtenabled = 'A'))
 $$;
 
 -- Removes everything, and gives the subscriptions back. A role stays while another database uses it.
@@ -119,6 +120,7 @@ DECLARE
 	name name;
 	r record;
 BEGIN
+	PERFORM healer_ddl.set_dependencies('n');
 	FOR name IN SELECT evtname FROM pg_event_trigger WHERE starts_with(evtname, '_healer_ddl_') LOOP
 		EXECUTE format('DROP EVENT TRIGGER %I', name);
 	END LOOP;

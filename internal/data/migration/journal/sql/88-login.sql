@@ -36,6 +36,9 @@ $$;
 CREATE OR REPLACE FUNCTION healer_ddl.at_login() RETURNS event_trigger LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET lock_timeout = '100ms' SET exit_on_error = off AS $$
 BEGIN
+	IF healer_ddl.follows_ended_restore() THEN
+		PERFORM set_config('default_transaction_read_only', 'on', false);
+	END IF;
 	IF current_setting('default_transaction_read_only') = 'on' OR healer_ddl.door() IN ('open', '') THEN
 		RETURN;
 	ELSIF NOT healer_ddl.switched() OR (SELECT source NOT IN ('default', 'configuration file') FROM pg_settings WHERE name = 'default_transaction_read_only') THEN
@@ -85,10 +88,12 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.fit_login_trigger() RETURNS void LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET lock_timeout = '100ms' SET client_min_messages = warning AS $$
 BEGIN
+	PERFORM healer_ddl.set_dependencies('n');
 	DROP EVENT TRIGGER IF EXISTS _healer_ddl_login;
 	IF healer_ddl.wants_login_trigger() THEN
 		CREATE EVENT TRIGGER _healer_ddl_login ON login EXECUTE FUNCTION healer_ddl.at_login();
 	END IF;
+	PERFORM healer_ddl.pin_triggers();
 END $$;
 
 CREATE OR REPLACE FUNCTION healer_ddl.login_state() RETURNS jsonb LANGUAGE plpgsql SECURITY DEFINER

@@ -22,10 +22,11 @@ END LOOP;
 GRANT USAGE ON SCHEMA healer_ddl TO PUBLIC;
 GRANT SELECT ON ALL TABLES IN SCHEMA healer_ddl TO PUBLIC;
 GRANT SELECT ON ALL SEQUENCES IN SCHEMA healer_ddl TO PUBLIC;
-GRANT EXECUTE ON FUNCTION healer_ddl.receiving, healer_ddl.announce_columns TO PUBLIC;
+GRANT EXECUTE ON FUNCTION healer_ddl.receiving, healer_ddl.announce_columns, healer_ddl.check_restore, healer_ddl.restore_command TO PUBLIC;
 EXECUTE format('GRANT EXECUTE ON FUNCTION healer_ddl.state, healer_ddl.exempt_workers, healer_ddl.restart_workers, healer_ddl.publish, healer_ddl.subscribe,
 	healer_ddl.configure, healer_ddl.skip, healer_ddl.tidy, healer_ddl.fit_workers, healer_ddl.record_event_triggers, healer_ddl.uninstall,
-	healer_ddl.skip_oids, healer_ddl.login_state, healer_ddl.fit_login_trigger, healer_ddl.renew_permit, healer_ddl.revoke_permit, healer_ddl.end_shut_out TO %I', agent);
+	healer_ddl.skip_oids, healer_ddl.login_state, healer_ddl.fit_login_trigger, healer_ddl.renew_permit, healer_ddl.revoke_permit, healer_ddl.end_shut_out,
+	healer_ddl.pin_triggers TO %I', agent);
 
 -- Triggers fire in the order of their names. These come before the application's, whose own commands may build on the recorded one.
 -- They fire ALWAYS, because migrations set session_replication_role to get past foreign keys.
@@ -36,3 +37,8 @@ LOOP
 	EXECUTE format('CREATE EVENT TRIGGER _healer_ddl_%1$s_1 ON %2$s EXECUTE FUNCTION healer_ddl.note_author(); ALTER EVENT TRIGGER _healer_ddl_%1$s_1 ENABLE ALWAYS;
 		CREATE EVENT TRIGGER _healer_ddl_%1$s_2 ON %2$s EXECUTE FUNCTION healer_ddl.at_%1$s(); ALTER EVENT TRIGGER _healer_ddl_%1$s_2 ENABLE ALWAYS', name, event);
 END LOOP;
+
+-- A restore tries to drop this one first, because its name is the last. PostgreSQL refuses that by itself, and shows nothing but the name.
+CREATE EVENT TRIGGER "_healer_ddl_to_restore: SELECT healer_ddl.restore_command()" ON ddl_command_start EXECUTE FUNCTION healer_ddl.notice_restore();
+ALTER EVENT TRIGGER "_healer_ddl_to_restore: SELECT healer_ddl.restore_command()" ENABLE ALWAYS;
+PERFORM healer_ddl.pin_triggers();
