@@ -54,7 +54,7 @@ BEGIN
 		RAISE insufficient_privilege USING MESSAGE = 'only Healer''s triggers announce a backfill';
 	END IF;
 	PERFORM healer_ddl.note_filling(rel, columns);
-	IF healer_ddl.active() THEN
+	IF healer_ddl.active() AND NOT healer_ddl.withheld() THEN
 		INSERT INTO healer_ddl.recent SELECT rel, NULL, 'filled' WHERE NOT EXISTS (SELECT FROM healer_ddl.recent WHERE relid = rel AND deed = 'filled');
 		PERFORM healer_ddl.emit(jsonb_build_object('kind', 'columns', 'table', rel::regclass::text, 'columns', columns, 'since', min(at)))
 		FROM healer_ddl.recent WHERE relid = rel AND deed = 'filled';

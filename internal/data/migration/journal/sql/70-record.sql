@@ -32,6 +32,10 @@ CREATE OR REPLACE FUNCTION healer_ddl.recorded(s healer_ddl.statement, tag text)
 BEGIN
 	IF NOT coalesce(nullif(current_setting('healer.record_ddl', true), ''), 'on')::boolean OR tag ~ ' (PUBLICATION|SUBSCRIPTION)$|^REINDEX' THEN
 		RETURN false;
+	ELSIF healer_ddl.withheld() THEN
+		RAISE NOTICE 'healer: this % is not replicated in order with the rows', tag USING
+			DETAIL = format('Its record could stop the readers of the slots %s.', healer_ddl.settings() -> 'withheld'), HINT = 'healer doctor says how to prepare them.';
+		RETURN false;
 	ELSIF NOT healer_ddl.may_become(current_setting('healer_ddl.role')) THEN
 		RAISE NOTICE 'healer: this % is not replicated in order with the rows', tag USING
 			DETAIL = format('The owner of the subscriptions cannot SET ROLE to %I.', current_setting('healer_ddl.role')),
