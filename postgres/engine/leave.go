@@ -1,7 +1,9 @@
 package engine
 
 import (
+	"cmp"
 	"context"
+	"strings"
 
 	"healer/internal/primary/term"
 	"healer/postgres"
@@ -90,8 +92,28 @@ func (e *Engine) MarksOf(ctx context.Context, node, other string) ([]string, err
 	return out, nil
 }
 
-// markSubject returns the node that a mark of the database concerns.
+// markSubject returns the node that a mark concerns, the mark's own name if it concerns none, and nothing for a mark of
+// another database.
 func markSubject(database, name string) string {
+	if author, ok := mark.ParseRepair(name); ok {
+		return author
+	}
+	if !isMarkOf(database, name) && !strings.HasPrefix(name, unindexedMarks) {
+		return ""
+	}
+	return cmp.Or(parsedSubject(database, name), name)
+}
+
+// unindexedMarks begins the only marks that name their database by its OID.
+const unindexedMarks = mark.Prefix + "unindexed:"
+
+// isMarkOf reports whether a mark of any kind names the database.
+func isMarkOf(database, name string) bool {
+	_, rest, _ := strings.Cut(strings.TrimPrefix(name, mark.Prefix), ":")
+	return strings.HasPrefix(rest, database+":")
+}
+
+func parsedSubject(database, name string) string {
 	if f, ok := mark.ParseFence(database, name); ok {
 		return f.Fence.Origin
 	}
@@ -140,8 +162,7 @@ func markSubject(database, name string) string {
 	if _, ok := mark.ParseDuplicate(database, name); ok {
 		return aboutRows
 	}
-	author, _ := mark.ParseRepair(name)
-	return author
+	return ""
 }
 
 // ForgetMark drops one of the marks that MarksOf returns. A missing mark is not an error.
@@ -150,7 +171,7 @@ func (e *Engine) ForgetMark(ctx context.Context, node, other, name string) error
 	if err != nil {
 		return err
 	}
-	if markSubject(s.Database(), name) != other {
+	if other == "" || markSubject(s.Database(), name) != other {
 		return topology.Faultf(topology.Permanent, "not_ours", "%s: %q is no mark about %s", node, name, other)
 	}
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {

@@ -16,23 +16,49 @@ type Mark struct {
 	Fence bool
 }
 
-// Marks returns all marks and origins of Healer's on the node, without those of the
-// server's other databases.
+// neighbour is another database of the server.
+type neighbour struct {
+	Name, OID string
+	// Tended is set if Healer has a slot or a mark for it.
+	Tended bool
+}
+
+const neighboursJSON = `coalesce((SELECT jsonb_agg(jsonb_build_object('name', datname, 'oid', oid::text, 'tended',
+		EXISTS (SELECT FROM pg_replication_slots WHERE database = datname AND slot_name ~ '^(healer_|spock_.*_recovery_)')
+		OR EXISTS (SELECT FROM pg_replication_origin WHERE starts_with(substring(roname FROM '^healer:[a-z]+:(.*)'), datname || ':'))))
+	FROM pg_database WHERE datname <> current_database()), '[]')`
+
+// uses reports whether a name that seems to belong to the given database is the neighbour's, or shared with it.
+func (n neighbour) uses(name, database string) bool {
+	if _, repair := mark.ParseRepair(name); repair {
+		return n.Tended
+	}
+	// The marks of a database "app:old" also begin like those of "app".
+	return name == unindexedMarks+n.OID || len(n.Name) > len(database) && isMarkOf(n.Name, name)
+}
+
+// Marks returns all marks and origins of Healer's on the node, without those of the server's other databases. All databases share
+// the origins for repairs, so these are left out while Healer looks after another one.
 func (e *Engine) Marks(ctx context.Context, node string) ([]Mark, error) {
 	s, err := e.server(node)
 	if err != nil {
 		return nil, err
 	}
-	var all []string
-	if err := s.JSON(ctx, &all, "SELECT "+postgres.MarksJSON); err != nil {
+	var found struct {
+		Marks      []string
+		Neighbours []neighbour
+	}
+	if err := s.JSON(ctx, &found, "SELECT jsonb_build_object('marks', "+postgres.MarksJSON+", 'neighbours', "+neighboursJSON+")"); err != nil {
 		return nil, err
 	}
 	var out []Mark
-	for _, name := range all {
-		if other := markSubject(s.Database(), name); other != "" {
-			_, fence := mark.ParseFence(s.Database(), name)
-			out = append(out, Mark{Name: name, About: other, Fence: fence})
+	for _, name := range found.Marks {
+		about := markSubject(s.Database(), name)
+		if about == "" || slices.ContainsFunc(found.Neighbours, func(n neighbour) bool { return n.uses(name, s.Database()) }) {
+			continue
 		}
+		_, fence := mark.ParseFence(s.Database(), name)
+		out = append(out, Mark{Name: name, About: about, Fence: fence})
 	}
 	return out, nil
 }

@@ -3,6 +3,7 @@ package native
 import (
 	"context"
 	"fmt"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -278,6 +279,48 @@ func TestMarksOfOtherDatabases(t *testing.T) {
 	if len(n.Fences)+len(n.Gaps) > 0 {
 		t.Errorf("%+v %+v", n.Fences, n.Gaps)
 	}
+}
+
+// Uninstall drops what Marks lists.
+func TestMarksAreThoseOfOneDatabase(t *testing.T) {
+	t.Parallel()
+	l := pgtest.NewLab(t, localpg.Options{Names: []string{"n1", "n2"}})
+	e := engineOf(t, l.Mesh, nil)
+	l.Exec("n1", `CREATE DATABASE "app:old"`)
+	l.Exec("n1", "CREATE DATABASE shop")
+	unindexed := func(database string) string {
+		return l.Text("n1", "SELECT 'healer:unindexed:' || oid FROM pg_database WHERE datname = $1", database)
+	}
+	own := []string{"healer:done:app:n2:1f", "healer:gap:app:n2:1:2", "healer:readonly:app:", unindexed("app")}
+	foreign := []string{"healer:fence:shop:1:n2:1:1", "healer:readonly:shop:", "healer:gap:app:old:n2:1:2", "healer:readonly:app:old:", unindexed("shop")}
+	const shared = "healer:repair:n2"
+	lists := func(want ...string) {
+		t.Helper()
+		marks, err := e.Marks(t.Context(), "n1")
+		try(t, err)
+		var got []string
+		for _, m := range marks {
+			got = append(got, m.Name)
+		}
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
+			t.Errorf("listed are %q, want %q", got, want)
+		}
+	}
+	const create = "SELECT pg_replication_origin_create(unnest($1::text[]))"
+	exec(t, l.Mesh.Node("n1"), create, append(own, shared))
+	lists(append(own, shared)...)
+	exec(t, l.Mesh.Node("n1"), create, foreign)
+	lists(own...)
+	for _, about := range []string{"", "n2", foreign[0]} {
+		wantFault(t, e.ForgetMark(t.Context(), "n1", about, foreign[0]), topology.Permanent, "not_ours")
+	}
+	marks, err := e.Marks(t.Context(), "n1")
+	try(t, err)
+	for _, m := range marks {
+		try(t, e.ForgetMark(t.Context(), "n1", m.About, m.Name))
+	}
+	lists()
 }
 
 // interruptTransaction leaves n1 in the middle of a transaction of n3, with its locks,
