@@ -6,7 +6,7 @@
 // hash of what happened, never of who saw it or when. A Publisher never waits
 // for a broker, and a Subscriber delivers no id twice.
 //
-// Events do not start a recovery or change what a plan does. Agents read them for back-offs, stopped readmissions, known
+// Events do not start, stop or change a plan. Agents read them for the status, known
 // differences and hooks; see docs/decisions/0004-level-triggered.md.
 //
 // Package events must never import a broker; events/natsbus is the adapter, and

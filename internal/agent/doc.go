@@ -12,8 +12,8 @@
 // Which of their loops waits for which is listed in schedule.Exclusions.
 //
 // The reconcile loop is level-triggered: each pass (iteration) observes the mesh, asks the planner and runs the plan, regardless
-// of what happened before. An agent can therefore be started at any point of a recovery and continue it. The content of a plan
-// never depends on events or on the journal. Events from other agents only delay or stop the retry of a plan that has failed
-// there; see schedule.Table.Follow. Some decisions do depend on memory.json, which stores what can no longer be read once a node
+// of what happened before. An agent can therefore be started at any point of a recovery and continue it. Neither the content of
+// a plan nor whether it runs depends on events or on the journal; see schedule.Table.Follow.
+// Some decisions do depend on memory.json, which stores what can no longer be read once a node
 // is lost. Without that file the planner may refuse to act, and may not notice that a node was restored to an older state.
 package agent

@@ -86,7 +86,7 @@ func (t *Table) Ended(p planner.Plan, out executor.Outcome, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.row(queueOf(p.Kind), p.ID, p.Node)
-	r.running = nil
+	r.running, r.heard = nil, nil
 	fault, _ := errors.AsType[*topology.Fault](out.Err)
 	switch p.Kind {
 	case planner.Link:
@@ -161,12 +161,8 @@ func (t *Table) readmissionFailed(plan, node, code, hint string) {
 func (t *Table) Acknowledge(node string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.acknowledge(node)
-}
-
-func (t *Table) acknowledge(node string) {
 	for _, r := range t.ofNode(node) {
-		r.stop = nil
+		r.stop, r.heard = nil, nil
 	}
 }
 

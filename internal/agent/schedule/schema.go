@@ -26,9 +26,10 @@ func (t *Table) DecidedSchemas(cases []planner.Case, marked *planner.Refusal) {
 	}
 }
 
-// SchemaChanging reports whether a schema change that affects rows is running or about to start, on any agent.
+// SchemaChanging reports whether a schema change that affects rows is running or about to start, on any agent. Only a failure
+// on this agent ends that, because comparisons and rebuilds wait for it.
 func (t *Table) SchemaChanging() bool {
-	return slices.ContainsFunc(t.Links(), func(c planner.Case) bool {
+	return slices.ContainsFunc(t.linksWith(func(r *row) *planner.Refusal { return r.stop }), func(c planner.Case) bool {
 		return c.Refusal == nil && c.Trigger.Schema != nil && c.Trigger.Schema.Rows
 	})
 }

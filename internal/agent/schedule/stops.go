@@ -12,10 +12,10 @@ import (
 func (t *Table) LastStop(reason planner.Reason) *api.Refusal {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	stopped := slices.DeleteFunc(t.of(links), func(r *row) bool { return r.stop == nil || r.stop.Reason != reason })
+	stopped := slices.DeleteFunc(t.of(links), func(r *row) bool { return r.failure() == nil || r.failure().Reason != reason })
 	if len(stopped) == 0 {
 		return nil
 	}
-	last := slices.MaxFunc(stopped, func(a, b *row) int { return a.attempt.Next.Compare(b.attempt.Next) })
-	return Shown(planner.Plan{ID: last.plan, Node: last.node}, *last.stop)
+	last := slices.MaxFunc(stopped, func(a, b *row) int { return a.lastTried().Compare(b.lastTried()) })
+	return Shown(planner.Plan{ID: last.plan, Node: last.node}, *last.failure())
 }

@@ -54,8 +54,10 @@ type row struct {
 	wanted  bool
 	running *run
 	attempt planner.Attempt
-	// stop is the failure that ended the plan's last run, on any agent, and that needs an operator.
-	stop *planner.Refusal
+	// stop is the failure that ended this agent's last run of the plan, and that needs an operator. heard is one that an event has
+	// reported since, at heardAt; it is only shown.
+	stop, heard *planner.Refusal
+	heardAt     time.Time
 	// refusal is this agent's own reason for not running the plan. reported is the last reason that another agent has
 	// published.
 	refusal, reported *api.Refusal
@@ -75,6 +77,8 @@ type Table struct {
 	rows map[key]*row
 	// cases has the planner's last decision for each queue.
 	cases map[queue][]planner.Case
+	// watches is set if the planner's last decision was that another agent acts.
+	watches bool
 	// marked is the last value passed to DecidedSchemas.
 	marked *planner.Refusal
 	// obstacles has the time since when each obstacle has been present; see Table.Yields.
@@ -114,8 +118,12 @@ func (t *Table) Inform(w *planner.World) {
 	defer t.mu.Unlock()
 	w.Notes.Attempts, w.LinkAttempts, w.Stopped, w.Refused = t.attempts(nodes), t.attempts(links), map[string]planner.Refusal{}, nil
 	for _, r := range t.of(nodes) {
-		if r.stop != nil {
-			w.Stopped[r.plan] = *r.stop
+		stop := r.stop
+		if t.watches { // then the stop only decides what the status shows
+			stop = r.failure()
+		}
+		if stop != nil {
+			w.Stopped[r.plan] = *stop
 		}
 		if r.refusal != nil {
 			w.Refused = append(w.Refused, r.node)
@@ -138,7 +146,7 @@ func (t *Table) attempts(q queue) planner.Attempts {
 func (t *Table) DecidedNodes(d planner.Decision) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.cases[nodes] = d.Cases
+	t.cases[nodes], t.watches = d.Cases, !d.Acts
 	for _, r := range t.of(nodes) {
 		r.wanted, r.attempt = false, d.Notes.Attempts[r.plan]
 		if !slices.ContainsFunc(d.Cases, func(c planner.Case) bool { return c.Trigger.Node == r.node }) {
@@ -184,7 +192,7 @@ func (t *Table) DecidedLinks(w planner.World, d planner.Decision) {
 	}
 	for _, r := range t.of(links) {
 		switch {
-		case !r.wanted && r.running == nil && w.Now.Sub(r.attempt.Next) > forgetLinkAfter:
+		case !r.wanted && r.running == nil && w.Now.Sub(r.lastTried()) > forgetLinkAfter:
 			delete(t.rows, r.key)
 		case w.Orders.Retry:
 			r.attempt = planner.Attempt{}
@@ -194,13 +202,15 @@ func (t *Table) DecidedLinks(w planner.World, d planner.Decision) {
 
 // Links returns the planner's last cases for links, followed by those for schemas. Each has its refusal, or else the failure
 // that stopped its last run.
-func (t *Table) Links() []planner.Case {
+func (t *Table) Links() []planner.Case { return t.linksWith((*row).failure) }
+
+func (t *Table) linksWith(failure func(*row) *planner.Refusal) []planner.Case {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	out := slices.Concat(t.cases[links], t.cases[schemas])
 	for i, c := range out {
 		if c.Refusal == nil {
-			out[i].Refusal = t.rows[key{queueOf(c.Plan.Kind), c.Plan.ID}].stop
+			out[i].Refusal = failure(t.rows[key{queueOf(c.Plan.Kind), c.Plan.ID}])
 		}
 	}
 	if first := len(t.cases[links]); first < len(out) && out[first].Refusal == nil {

@@ -240,10 +240,16 @@ func TestAReadmissionWaitsForAChoice(t *testing.T) {
 		do      func(*Table)
 		stopped bool
 	}{
-		"here":          {func(v *Table) { v.Ended(readmit, failure("choose", false), start) }, true},
-		"another fault": {func(v *Table) { v.Ended(readmit, failure("network", false), start) }, false},
-		"elsewhere":     {func(v *Table) { v.Follow(elsewhere, "n3"); v.DecidedNodes(planner.Decision{}) }, true},
-		"acknowledged":  {func(v *Table) { v.Follow(elsewhere, "n3"); v.Acknowledge("n1") }, false},
+		"here":            {func(v *Table) { v.Ended(readmit, failure("choose", false), start) }, true},
+		"another fault":   {func(v *Table) { v.Ended(readmit, failure("network", false), start) }, false},
+		"elsewhere":       {func(v *Table) { v.Follow(elsewhere, "n3"); v.DecidedNodes(planner.Decision{}) }, true},
+		"this agent acts": {func(v *Table) { v.Follow(elsewhere, "n3"); v.DecidedNodes(planner.Decision{Acts: true}) }, false},
+		"acknowledged":    {func(v *Table) { v.Ended(readmit, failure("choose", false), start); v.Acknowledge("n1") }, false},
+		"an event says so": {func(v *Table) {
+			v.Ended(readmit, failure("choose", false), start)
+			v.Follow(event(t, events.RecoveryAcknowledged, readmit, "n2", events.Said{}), "n3")
+			v.Follow(event(t, events.NodeRejoined, readmit, "n2", events.Rejoined{}), "n3")
+		}, true},
 	} {
 		table := newTable()
 		c.do(table)
@@ -271,6 +277,33 @@ func TestTheFaultOfALinkIsRemembered(t *testing.T) {
 		table.DecidedLinks(w, planner.Decision{Links: []planner.Case{{Plan: link}}})
 		if got := reasons(table); !slices.Equal(got, want) {
 			t.Errorf("after %s: %v, want %v", unwanted, got, want)
+		}
+	}
+}
+
+// Anybody may have published a failure, also under this agent's name.
+func TestAPublishedFailureIsOnlyShown(t *testing.T) {
+	t.Parallel()
+	change := planner.Plan{ID: "deployment", Kind: planner.Schema, Node: "n1"}
+	for _, by := range []string{"n2", "n3"} {
+		table := newTable()
+		table.DecidedLinks(planner.World{Now: start}, planner.Decision{Links: []planner.Case{{Plan: link}}})
+		table.DecidedSchemas([]planner.Case{{Plan: change, Trigger: planner.SchemaWork{Rows: true}.Trigger("n1")}}, nil)
+		for _, p := range []planner.Plan{link, change} {
+			table.Follow(event(t, events.RecoveryFailed, p, by, events.Failed{Plan: string(p.Kind), Reason: "heard"}), "n3")
+			if !table.Due(p, start) {
+				t.Errorf("%s has delayed the %s plan", by, p.Kind)
+			}
+		}
+		if !table.SchemaChanging() {
+			t.Errorf("%s has ended the wait for a schema change", by)
+		}
+		if got := reasons(table); !slices.Equal(got, []string{"heard", "heard"}) {
+			t.Errorf("shown: %v", got)
+		}
+		table.Ended(link, executor.Outcome{State: executor.Healed}, start)
+		if got := reasons(table); len(got) != 1 {
+			t.Errorf("shown after an own run has succeeded: %v", got)
 		}
 	}
 }
