@@ -146,7 +146,7 @@ func (c *Client) connOptions(o DialOptions) []nats.Option {
 		opts = append(opts, nats.IgnoreDiscoveredServers())
 	}
 	if o.InProcess != nil {
-		opts = append(opts, nats.InProcessServer(o.InProcess))
+		opts = append(opts, nats.InProcessServer(o.InProcess), nats.CustomInboxPrefix(ownInbox))
 	}
 	return opts
 }

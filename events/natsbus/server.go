@@ -115,6 +115,13 @@ func (o ServerOptions) start(ctx context.Context, auth *authenticator) (*instanc
 	}
 	s := &instance{ns: ns, started: make(chan struct{}), broken: make(chan struct{})}
 	auth.server.Store(ns)
+	auth.readers.Store(new(sync.OnceValues(func() (*server.Account, error) {
+		account, err := auth.openReaders(ns, o.Cluster)
+		if err != nil {
+			orDiscard(o.Log).Error("the NATS server refuses readers until the agent is restarted", "error", err)
+		}
+		return account, err
+	})))
 	broke := sync.OnceFunc(func() { close(s.broken) })
 	id := ns.ID()
 	noticed := func(format string, v []any) { auth.crossing.watch(id, format, v) }

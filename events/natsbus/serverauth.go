@@ -20,7 +20,7 @@ import (
 
 // Authentication configures that of an embedded server. The zero value accepts every
 // connection: then anybody who reaches the addresses can read and forge events. Forged events
-// can mislead readers, run hooks, and delay or stop plans, but cannot change what a plan does.
+// can mislead readers, run hooks and cause comparisons, but cannot start, stop or change a plan.
 type Authentication struct {
 	// TokenFile has the token by which agents and their servers authenticate each other.
 	TokenFile string
@@ -60,6 +60,9 @@ type authenticator struct {
 	// system is that by which it administers the running server.
 	system string
 	server atomic.Pointer[server.Server]
+	// readers returns the running server's account for readers. That is made when the first one logs in, because a server
+	// that starts with a second account does not enable JetStream for the first.
+	readers atomic.Pointer[func() (*server.Account, error)]
 	// crossing puts incoming routes in order.
 	crossing crossing
 
@@ -72,17 +75,17 @@ func newAuthenticator(a Authentication, cluster string) *authenticator {
 }
 
 // readerPermissions are those of a client that only reads the events of a cluster;
-// docs/security.md has the same for an external NATS.
+// docs/security.md has the same for an external NATS. They do not suffice without openReaders.
 func readerPermissions(cluster string, shared []string) *server.Permissions {
 	stream := events.Stream(cluster)
 	var deny []string
 	for _, name := range shared {
-		made, next := "$JS.API.CONSUMER.CREATE."+stream+"."+name, "$JS.API.CONSUMER.MSG.NEXT."+stream+"."+name
+		made, next := createConsumer+stream+"."+name, "$JS.API.CONSUMER.MSG.NEXT."+stream+"."+name
 		deny = append(append(deny, made, made+".>", next), acks(stream, name)...)
 	}
 	return &server.Permissions{
 		Publish: &server.SubjectPermission{Deny: deny, Allow: append(acks(stream, "*"),
-			"$JS.API.STREAM.INFO."+stream, "$JS.API.CONSUMER.CREATE."+stream+".>", "$JS.API.CONSUMER.MSG.NEXT."+stream+".>",
+			"$JS.API.STREAM.INFO."+stream, createConsumer+stream+".>", "$JS.API.CONSUMER.MSG.NEXT."+stream+".>",
 			"$JS.API.DIRECT.GET."+stream, "$JS.API.DIRECT.GET."+stream+".>",
 		)},
 		Subscribe: &server.SubjectPermission{Allow: []string{events.Subject(cluster, ">"), "_INBOX.>"}},
@@ -143,8 +146,10 @@ func (a clientAuth) Check(c server.ClientAuthentication) bool {
 		c.RegisterUser(&server.User{Username: "agent"})
 		return true
 	case a.TokenFile != "" && a.ReaderTokenFile != "" && matches(a.ReaderTokenFile, token):
-		c.RegisterUser(&server.User{Username: "reader", Permissions: a.reader})
-		return true
+		if account, err := (*a.readers.Load())(); err == nil {
+			c.RegisterUser(&server.User{Username: "reader", Permissions: a.reader, Account: account})
+			return true
+		}
 	}
 	a.countRefusal(refusedLogin)
 	return false
