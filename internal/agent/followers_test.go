@@ -86,3 +86,25 @@ func TestNextPrimaryHasTheRoles(t *testing.T) {
 	c.Must(<-c.commit("n1", "SELECT lo_unlink(oid) FROM pg_largeobject_metadata"))
 	c.statusHas()
 }
+
+func TestFailureToCopyRolesIsInTheStatus(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := newCluster(t, localpg.Options{Schema: []string{"CREATE TABLE items (id int PRIMARY KEY); CREATE ROLE leaver LOGIN"}}, nil)
+	c.cfg.Writers, c.cfg.Schema, c.cfg.Roles.Follow = config.WritersPrimary, config.Schema{Heal: config.HealSchema, Triggers: true}, true
+	c.startAll()
+	c.passes("n1", "/primary")
+	c.Must(<-c.commit("n1", "ALTER ROLE leaver NOLOGIN"))
+	c.selects("SELECT rolcanlogin FROM pg_roles WHERE rolname = 'leaver'", "false")
+	for _, node := range []string{"n2", "n1"} {
+		conn, err := c.Mesh.Node(node).Connect(t.Context())
+		c.Must(err)
+		_, err = conn.Exec(t.Context(), "BEGIN READ WRITE; LOCK healer_ddl.role_changes")
+		c.Must(err)
+		c.Must(<-c.commit("n1", "CREATE ROLE after_"+node))
+		c.statusHas("cannot compare or copy the roles on " + node)
+		c.Must(conn.Close(t.Context()))
+		c.selects("SELECT count(*) FROM pg_roles WHERE rolname = 'after_"+node+"'", "1")
+		c.statusHas()
+	}
+}

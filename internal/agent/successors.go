@@ -2,8 +2,9 @@ package agent
 
 import (
 	"context"
-	"errors"
+	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"healer/config"
@@ -31,8 +32,12 @@ type successors struct {
 	view  func() election.View
 	roles roles.Mesh
 
+	// heir is set by the last takeover.
+	heir atomic.Pointer[roles.Heir]
+
 	// The rest is used only by followRoles. led is the last reading of the own roles.
 	led   roles.State
+	own   failures
 	peers map[string]*successor
 }
 
@@ -41,6 +46,28 @@ type successor struct {
 	// differences are those of its roles. It has had none at alikeAt.
 	differences []roles.Change
 	alikeAt     time.Time
+	failures
+}
+
+// failures is a series of failed attempts to read or change a node's roles. It keeps the first error, so that the status does not
+// change with each attempt.
+type failures struct {
+	first error
+	since time.Time
+}
+
+// note adds the result of an attempt, and returns the finding once the series has lasted.
+func (f *failures) note(log *slog.Logger, node string, err error) []topology.Finding {
+	switch {
+	case err == nil:
+		*f = failures{}
+	case f.first == nil:
+		*f = failures{first: err, since: time.Now()}
+		log.Warn("cannot compare or copy the roles", "node", node, "error", err)
+	case time.Since(f.since) >= rolesPatience:
+		return []topology.Finding{roles.Failure(node, f.first)}
+	}
+	return nil
 }
 
 func newSuccessors(o *observer, view func() election.View) *successors {
@@ -88,6 +115,9 @@ func (s *successors) reachablePeers() (peers []string) {
 
 func (s *successors) followRoles(ctx context.Context, obs topology.Observation) ([]topology.Finding, error) {
 	led, changed, err := s.roles.Lead(ctx, s.node, term.LatestRecords(obs)[0].Number, s.led)
+	if lasting := s.own.note(s.log, s.node, err); lasting != nil {
+		return lasting, nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -99,9 +129,9 @@ func (s *successors) followRoles(ctx context.Context, obs topology.Observation) 
 		}
 	}
 	s.led, s.peers = led, peers
-	err = errors.Join(parallel.Errors(names, func(_ int, name string) error { return s.follow(ctx, name, changed) })...)
-	if err != nil {
-		s.log.Debug("cannot give all nodes the primary's roles", "error", err)
+	var found []topology.Finding
+	for i, err := range parallel.Errors(names, func(_ int, name string) error { return s.follow(ctx, name, changed) }) {
+		found = append(found, peers[names[i]].note(s.log, names[i], err)...)
 	}
 	lasting := map[string][]roles.Change{}
 	for name, p := range peers {
@@ -109,7 +139,7 @@ func (s *successors) followRoles(ctx context.Context, obs topology.Observation) 
 			lasting[name] = p.differences
 		}
 	}
-	return s.roles.Findings(lasting), nil
+	return append(found, s.roles.Findings(lasting)...), nil
 }
 
 func (s *successors) follow(ctx context.Context, node string, changed bool) error {
@@ -120,11 +150,14 @@ func (s *successors) follow(ctx context.Context, node string, changed bool) erro
 	if !changed && time.Since(p.comparedAt) < rolesAgain {
 		return nil
 	}
+	p.comparedAt = time.Time{}
+	if took, err := s.roles.CatchUp(ctx, s.heir.Load(), node, s.led); took || err != nil {
+		return err // led is out of date
+	}
 	left, err := s.roles.Follow(ctx, node, s.led)
 	if err == nil || len(left) > 0 {
 		p.differences = left
 	}
-	p.comparedAt = time.Time{}
 	if err == nil {
 		p.comparedAt = time.Now()
 	}
@@ -170,7 +203,9 @@ func (s *successors) inherit(ctx context.Context, live []string) {
 			peers = slices.DeleteFunc(peers, func(peer string) bool { return peer == node })
 		}
 	}
-	if err := s.roles.TakeOver(ctx, s.node, last, peers); err != nil {
-		s.log.Warn("this node may become the primary without the last changes of roles", "error", err)
+	heir, err := s.roles.TakeOver(ctx, s.node, last, peers)
+	s.heir.Store(heir)
+	if err != nil {
+		s.log.Warn("this node may begin to serve without the last changes of roles, and takes them when it can", "error", err)
 	}
 }

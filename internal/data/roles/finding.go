@@ -1,6 +1,8 @@
 package roles
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,6 +24,24 @@ func (m Mesh) Findings(differences map[string][]Change) (found []topology.Findin
 		found = append(found, topology.Finding{Code: "roles_differ", Detail: detail, Remedy: remedy + "; or list the role under roles.local"})
 	}
 	return found
+}
+
+// Failure describes, for the primary, why a node's roles cannot be read or changed.
+func Failure(node string, err error) topology.Finding {
+	remedy := "mend that; until then a failover may bring back old roles and passwords"
+	if fault, ok := errors.AsType[*topology.Fault](err); ok && fault.Err != nil {
+		err, remedy = fault.Err, cmp.Or(fault.Hint, remedy)
+	}
+	return topology.Finding{Code: "roles_differ", Detail: fmt.Sprintf("agents cannot compare or copy the roles on %s: %v", node, err), Remedy: remedy}
+}
+
+// missed has a remedy, because the agent no longer knows what has changed on its node if it was restarted during the term.
+func missed(node string, primary reading) error {
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "roles_differ", Node: node, Err: errors.New("it has changes of an earlier primary that this one has missed"),
+		Hint: fmt.Sprintf(`repeat those on %s; then run on %s as a superuser: BEGIN READ WRITE; SELECT healer_ddl.follow_roles(healer_ddl.followed() || '{"term": %d, "serial": 0}'); COMMIT`,
+			primary.Primary, node, primary.Term),
+	}
 }
 
 func describe(differences map[string][]Change, local bool) string {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"healer/internal/concurrent/parallel"
 	"healer/postgres"
 )
 
@@ -47,7 +46,10 @@ func (m Mesh) Lead(ctx context.Context, primary string, term uint64, last State)
 	if !changed || !now.permitted {
 		return now, changed, nil
 	}
-	now.taken.Term = term
+	if now.taken.Term != term {
+		now.taken.Inherited = now.taken.position
+	}
+	now.taken.Term, now.taken.Primary = term, primary
 	now.taken.Serial++
 	if _, err := apply(ctx, m.Servers[primary], nil, now.after(now)); err != nil {
 		return last, false, err
@@ -56,7 +58,12 @@ func (m Mesh) Lead(ctx context.Context, primary string, term uint64, last State)
 }
 
 // Follow gives a node what the primary has, and returns the differences that remain.
-func (m Mesh) Follow(ctx context.Context, node string, primary State) (left []Change, _ error) {
+// It fails rather than undo changes that the primary has missed.
+func (m Mesh) Follow(ctx context.Context, node string, primary State) ([]Change, error) {
+	return m.follow(ctx, node, primary, true)
+}
+
+func (m Mesh) follow(ctx context.Context, node string, primary State, keepLater bool) (left []Change, _ error) {
 	for round := 0; ; round++ {
 		now, err := read(ctx, m.Servers[node], primary.permitted)
 		if err != nil {
@@ -68,8 +75,10 @@ func (m Mesh) Follow(ctx context.Context, node string, primary State) (left []Ch
 		switch {
 		case m.Copy && !now.permitted:
 			return append([]Change{unpermitted()}, left...), nil
-		case !m.Copy, round == rounds, round == 0 && len(due) == 0 && next.compare(now.taken) == 0 && maps.Equal(next.IDs, now.taken.IDs):
+		case !m.Copy, round == rounds, round == 0 && len(due) == 0 && next.equal(now.taken):
 			return left, nil
+		case keepLater && len(due) > 0 && now.taken.exceeds(primary.taken, node):
+			return left, missed(node, primary.taken)
 		}
 		obstacles, err := apply(ctx, m.Servers[node], due, next)
 		if err != nil || len(obstacles) == len(due) {
@@ -86,31 +95,6 @@ func unpermitted() Change {
 	return Change{Property: Property{Kind: kindSetting, Name: password}, Obstacle: "a superuser has yet to run the SQL of healer grants on all nodes"}
 }
 
-// TakeOver gives the next primary what it has missed, or it would undo that on all nodes. The source is the last primary if that
-// is given, and otherwise the peer that has followed it furthest.
-func (m Mesh) TakeOver(ctx context.Context, node, lastPrimary string, peers []string) error {
-	if !m.Copy {
-		return nil
-	}
-	nodes := append([]string{node}, peers...)
-	states := make([]State, len(nodes))
-	errs := parallel.Errors(nodes, func(i int, name string) (err error) {
-		states[i], err = read(ctx, m.Servers[name], true)
-		return err
-	})
-	source := 0
-	for i, s := range states {
-		if later := s.taken.compare(states[source].taken); s.permitted && (later > 0 || later == 0 && nodes[i] == lastPrimary) {
-			source = i
-		}
-	}
-	if source == 0 || errs[0] != nil {
-		return errs[0]
-	}
-	_, err := m.Follow(ctx, node, states[source].asPrimary())
-	return err
-}
-
 // asPrimary gives the roles the ids that they had on the primary, by which another node recognizes a renamed one.
 func (s State) asPrimary() State {
 	properties := maps.Clone(s.properties)
@@ -125,7 +109,8 @@ func (s State) asPrimary() State {
 
 // after returns what the node is to remember once it has followed the primary.
 func (s State) after(primary State) reading {
-	next := reading{Term: primary.taken.Term, Serial: primary.taken.Serial, IDs: map[string]string{}}
+	next := primary.taken
+	next.IDs = map[string]string{}
 	for p := range s.properties {
 		switch oid := s.oid(p.Role); {
 		case p.Kind != kindRole:

@@ -96,7 +96,8 @@ func TestRolesFollow(t *testing.T) {
 	}
 
 	t.Log("n3 has missed all that, and succeeds n1, which is lost")
-	l.Must(l.roles.TakeOver(t.Context(), "n3", "", []string{"n2"}))
+	_, err := l.roles.TakeOver(t.Context(), "n3", "", []string{"n2"})
+	l.Must(err)
 	l.alike("n1", "n3")
 	stale, _, err := l.roles.Lead(t.Context(), "n1", 1, roles.State{})
 	l.Must(err)
@@ -107,7 +108,8 @@ func TestRolesFollow(t *testing.T) {
 
 	t.Log("a switchover follows a change at once")
 	l.Exec("n3", "ALTER ROLE web NOLOGIN")
-	l.Must(l.roles.TakeOver(t.Context(), "n1", "n3", []string{"n2", "n3"}))
+	_, err = l.roles.TakeOver(t.Context(), "n1", "n3", []string{"n2", "n3"})
+	l.Must(err)
 	l.alike("n3", "n1")
 }
 

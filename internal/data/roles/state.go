@@ -3,6 +3,7 @@ package roles
 import (
 	"cmp"
 	"context"
+	"maps"
 	"strings"
 
 	"healer/postgres"
@@ -18,17 +19,34 @@ type State struct {
 	taken     reading
 }
 
-// reading says which state of a primary a node has taken.
-type reading struct {
-	// Serial grows with each change within the primary's Term.
+// position orders the states of all primaries. Serial grows with each change within a primary's Term.
+type position struct {
 	Term   uint64 `json:"term"`
 	Serial uint64 `json:"serial"`
+}
+
+func (p position) compare(o position) int {
+	return cmp.Or(cmp.Compare(p.Term, o.Term), cmp.Compare(p.Serial, o.Serial))
+}
+
+// reading says which state of a primary a node has taken.
+type reading struct {
+	position
+	Primary string `json:"primary"`
+	// Inherited is the latest state of an earlier term that this one includes.
+	Inherited position `json:"inherited"`
 	// IDs has, by OID, the id that each of the node's roles last had on a primary.
 	IDs map[string]string `json:"ids"`
 }
 
-func (r reading) compare(o reading) int {
-	return cmp.Or(cmp.Compare(r.Term, o.Term), cmp.Compare(r.Serial, o.Serial))
+func (r reading) equal(o reading) bool {
+	return r.position == o.position && r.Inherited == o.Inherited && maps.Equal(r.IDs, o.IDs)
+}
+
+// exceeds reports whether the node has followed an earlier primary further than the given one has. What only a lost primary
+// itself has does not count: it is given up like its unsent commits, because it could come back long after it was last wanted.
+func (r reading) exceeds(primary reading, node string) bool {
+	return r.Term < primary.Term && r.Primary != node && r.compare(primary.Inherited) > 0
 }
 
 func (s State) id(role string) string { return s.properties[Property{Kind: kindRole, Role: role}] }

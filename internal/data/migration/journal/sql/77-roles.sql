@@ -145,6 +145,11 @@ BEGIN
 			failures := failures || ''::text;
 		EXCEPTION
 			WHEN query_canceled THEN RAISE query_canceled; -- without the statement
+			WHEN lock_not_available OR deadlock_detected OR internal_error THEN
+				IF c.kind <> 'role' OR c.value IS NOT NULL THEN -- the node must not count as up to date when it succeeds the primary
+					RAISE lock_not_available USING MESSAGE = format('another transaction is changing role %I or its settings: %s', c.role, SQLERRM);
+				END IF;
+				failures := failures || SQLERRM;
 			WHEN OTHERS THEN failures := failures || SQLERRM;
 		END;
 	END LOOP;
