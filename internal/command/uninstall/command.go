@@ -42,9 +42,10 @@ func Command(check config.DSNCheck) *cobra.Command {
 Remove from every server what Healer has created there, and nothing else: its recovery,
 clone and history slots, its publications, its marks and origins, its event triggers and
 the schema healer_ddl. Subscriptions that Healer has disabled are enabled again, after the
-same checks as for a rejoin. Replication continues, and servers that "writers: primary" has
-made read-only become writable. Slots and subscriptions that "healer node rebuild" has
-created belong to the mesh, and stay.
+same checks as for a rejoin. Replication continues. With "writers: primary", all servers but
+the last primary stay read-only, so that clients keep finding it. Slots and subscriptions
+that "healer node rebuild" has created belong to the mesh, and stay. So does all that Healer
+has for the server's other databases.
 
 The command refuses while agents are running (they would create everything again), while a
 node does not answer or is fenced, and while a recovery is unfinished. --force overrides all
