@@ -60,7 +60,7 @@ func startLoad(ctx context.Context, s *site) *load {
 }
 
 func (l *load) session(ctx context.Context) {
-	conn, err := l.site.connect(ctx, front, frontPort)
+	conn, err := l.site.connect(ctx, front, l.site.clientPort)
 	if err != nil {
 		return
 	}

@@ -36,6 +36,9 @@ const (
 	healerQuorum   = "healer-quorum"
 	// healerPrimary has one writer too, so its agents confirm commits.
 	healerPrimary = "healer-primary"
+	// healerPooled is healerPrimary behind PgBouncer, and healerPooledTuned the same with shorter timeouts.
+	healerPooled      = "healer-pgbouncer"
+	healerPooledTuned = "healer-pgbouncer-tuned"
 	// patroniSync has the lowest timeouts too.
 	patroniSync = "patroni-sync"
 )
@@ -175,7 +178,8 @@ func batches(o options) (out [][]trial) {
 func parse(args []string) (o options, err error) {
 	flags := flag.NewFlagSet("clients", flag.ContinueOnError)
 	all := []string{healer, patroniLowest, patroniDefault, healerPrimary, healerQuorum, patroniSync}
-	systems := flags.String("systems", strings.Join(all, ","), "what is measured, with commas")
+	systems := flags.String("systems", strings.Join(all, ","), "what is measured, with commas; also "+healerPooled+" and "+healerPooledTuned)
+	all = append(all, healerPooled, healerPooledTuned) // only on request
 	cases := flags.String("cases", "kill,silent,far,switchover,"+speedCase+","+stallsCase,
 		"what happens to the primary, with commas; in the last two nothing, and commits of "+healerQuorum+" and "+healerPrimary+" are timed")
 	flags.IntVar(&o.runs, "runs", 3, "how often each system is measured in each case; the median counts")
@@ -213,13 +217,16 @@ func installed(o options) error {
 	if slices.ContainsFunc(o.systems, func(s string) bool { return !isHealer(s) }) {
 		programs = append(programs, "patroni", "etcd")
 	}
+	if slices.ContainsFunc(o.systems, pooled) {
+		programs = append(programs, "pgbouncer")
+	}
 	if o.speed || o.stalls {
 		programs = append(programs, "cc")
 	}
 	errs := []error{localnet.Able()}
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
-			errs = append(errs, fmt.Errorf("%w: apt-get install haproxy patroni python3-etcd etcd-server gcc", err))
+			errs = append(errs, fmt.Errorf("%w: apt-get install haproxy patroni python3-etcd etcd-server gcc pgbouncer", err))
 		}
 	}
 	return errors.Join(errs...)

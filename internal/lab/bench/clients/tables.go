@@ -9,6 +9,7 @@ import (
 func title(system string) string {
 	return map[string]string{
 		healer: "Healer", patroniLowest: "Patroni, lowest timeouts", patroniDefault: "Patroni, defaults",
+		healerPooled: "defaults", healerPooledTuned: "shorter timeouts",
 		healerPrimary: "Healer, `writers: primary`", healerQuorum: "Healer", patroniSync: "Patroni", physical: "physical standbys", healerShared: "Healer, `wal_writer_delay = 1ms`",
 	}[system]
 }
@@ -24,6 +25,10 @@ func tables(o options, all results) (out []table) {
 	}
 	if rows := failoverRows(o, all.Failovers, true); rows != "" {
 		out = append(out, table{"bench-quorum", "| the primary | with | runs | no write for, s | times Healer's | commits acknowledged | of these lost |\n" +
+			"|---|---|---:|---:|---:|---:|---:|\n" + rows})
+	}
+	if rows := poolerRows(o, all.Failovers); rows != "" {
+		out = append(out, table{"bench-pgbouncer", "| the primary | PgBouncer has | runs | no write for, s | longest run, s | commits acknowledged | of these lost |\n" +
 			"|---|---|---:|---:|---:|---:|---:|\n" + rows})
 	}
 	if len(all.Speeds) > 0 {
@@ -50,8 +55,8 @@ func failoverRows(o options, all []result, synchronous bool) string {
 	for _, c := range o.cases {
 		own := 0.0
 		for _, system := range o.systems {
-			runs := slices.DeleteFunc(slices.Clone(all), func(r result) bool { return r.System != system || r.Case != c.name })
-			if len(runs) == 0 || waits(system) != synchronous {
+			runs := runsOf(all, system, c)
+			if len(runs) == 0 || pooled(system) || waits(system) != synchronous {
 				continue
 			}
 			seconds, ratio := median(runs, func(r result) float64 { return r.Seconds }), ""
@@ -64,6 +69,10 @@ func failoverRows(o options, all []result, synchronous bool) string {
 		}
 	}
 	return b.String()
+}
+
+func runsOf(all []result, system string, c scenario) []result {
+	return slices.DeleteFunc(slices.Clone(all), func(r result) bool { return r.System != system || r.Case != c.name })
 }
 
 func losses(runs []result, synchronous bool) string {

@@ -61,7 +61,9 @@ type site struct {
 	dir string
 	// database is where the clients write.
 	database string
-	rtt      time.Duration
+	// clientPort is where they connect on the front host.
+	clientPort int
+	rtt        time.Duration
 	// starved drops PostgreSQL's packets between the first two nodes, silent all of the first.
 	starved, silent atomic.Bool
 
@@ -91,6 +93,9 @@ func (s *site) connect(ctx context.Context, host string, port int) (*pgx.Conn, e
 		return nil, err
 	}
 	cfg.DialFunc = s.dial
+	if port == poolerPort { // a prepared statement would stay behind on one of its server connections
+		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
+	}
 	return pgx.ConnectConfig(ctx, cfg)
 }
 
@@ -102,7 +107,7 @@ func (t trial) run(ctx context.Context, o options) (r result, err error) {
 		return r, err
 	}
 	defer remove()
-	s := &site{dir: dir, rtt: t.rtt}
+	s := &site{dir: dir, rtt: t.rtt, clientPort: frontPort}
 	if s.net, err = localnet.New(append(nodes(), front)); err != nil {
 		return r, err
 	}
@@ -147,6 +152,11 @@ func (t trial) measure(ctx context.Context, s *site, sys system) (result, error)
 	// Until HAProxy has checked every server, it may send clients to any.
 	if err := postgres.Pause(ctx, 4*haproxy.DefaultInterval); err != nil {
 		return result{}, err
+	}
+	if pooled(t.system) {
+		if err := s.startPooler(t.system); err != nil {
+			return result{}, err
+		}
 	}
 	load := startLoad(ctx, s)
 	defer load.stop()

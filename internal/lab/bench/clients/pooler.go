@@ -1,0 +1,66 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+const (
+	poolerPort = 6432
+	// nobody is the account of PgBouncer, which does not run as root.
+	nobody = 65534
+)
+
+// poolerSettings has the systems whose clients connect through PgBouncer, and what each changes of its defaults. Their
+// cluster is that of healerPrimary.
+func poolerSettings() map[string][]string {
+	return map[string][]string{healerPooled: nil, healerPooledTuned: {"server_login_retry = 0.2", "server_connect_timeout = 1"}}
+}
+
+func pooled(system string) bool {
+	_, is := poolerSettings()[system]
+	return is
+}
+
+// startPooler puts PgBouncer between the clients and HAProxy. The clients try until it listens.
+func (s *site) startPooler(system string) error {
+	host, file := s.net.Host(front).Addr(), filepath.Join(s.dir, "pgbouncer.ini")
+	text := fmt.Sprintf(`[databases]
+%[1]s = host=%[2]s port=%[3]d user=postgres
+[pgbouncer]
+listen_addr = %[2]s
+listen_port = %[4]d
+unix_socket_dir =
+auth_type = any
+pool_mode = transaction
+%[5]s
+`, s.database, host, frontPort, poolerPort, strings.Join(poolerSettings()[system], "\n"))
+	if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), os.Chown(file, nobody, nobody), os.Chown(s.dir, nobody, nobody)); err != nil {
+		return err
+	}
+	s.clientPort = poolerPort
+	_, err := s.spawn(front, &syscall.Credential{Uid: nobody, Gid: nobody}, "pgbouncer", file)
+	return err
+}
+
+// poolerRows has the longest run too, because a pause depends on whether PgBouncer happens to connect while there is no primary.
+func poolerRows(o options, all []result) string {
+	var b strings.Builder
+	for _, c := range o.cases {
+		for _, system := range o.systems {
+			runs := runsOf(all, system, c)
+			if len(runs) == 0 || !pooled(system) {
+				continue
+			}
+			slices.SortFunc(runs, func(a, b result) int { return cmp.Compare(a.Seconds, b.Seconds) })
+			fmt.Fprintf(&b, "| %s | %s | %d | %.2f | %.2f | %s |\n", c.title, title(system), len(runs), runs[len(runs)/2].Seconds, runs[len(runs)-1].Seconds, losses(runs, true))
+		}
+	}
+	return b.String()
+}
