@@ -33,6 +33,7 @@ for arch in "$@"; do
 	sed -e 's|/etc/healer/|&%i/|g' -e 's|/var/lib/healer|&-%i|' -e 's|^StateDirectory=healer$|&-%i|' -e 's|^Description=.*|& (%i)|' \
 		deploy/package/healer-agent.service >"$STAGE/healer-agent@.service"
 	cp README.md deploy/package/healer-agent.service deploy/package/agent.env "$STAGE"
+	cp --parents deploy/prometheus/alerts.yaml deploy/grafana/healer.json "$STAGE"
 	tar -C dist --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner \
 		--mode=u=rwX,go=rX -cf - "${STAGE#dist/}" | gzip -n >"$STAGE.tar.gz"
 	for packager in deb rpm; do

@@ -65,6 +65,12 @@ contents:
   - src: chaos/scenarios/README.md
     dst: /usr/share/doc/healer/chaos/scenarios/README.md
     file_info: {mode: 0644}
+  - src: deploy/prometheus/alerts.yaml
+    dst: /usr/share/doc/healer/deploy/prometheus/alerts.yaml
+    file_info: {mode: 0644}
+  - src: deploy/grafana/healer.json
+    dst: /usr/share/doc/healer/deploy/grafana/healer.json
+    file_info: {mode: 0644}
   - src: README.md
     dst: /usr/share/doc/healer/README.md
     file_info: {mode: 0644}
