@@ -139,7 +139,7 @@ linters:
         planner:
           list-mode: strict
           files: ["${config-path}/planner/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/events, healer/internal/primary/term, healer/internal/primary/quorum, healer/internal/health/walbudget]
+          allow: [$gostd, healer/topology, healer/events, healer/internal/primary/term, healer/internal/primary/quorum, healer/internal/primary/restore, healer/internal/health/walbudget]
           deny: # time as a value is allowed: forbidigo keeps the clock out
             - {pkg: context, desc: a decision has nobody to wait for}
             - {pkg: os, desc: a decision does no I/O}
@@ -191,7 +191,7 @@ linters:
         primary:
           list-mode: strict
           files: ["${config-path}/internal/primary/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/detector$, healer/planner, healer/internal/concurrent/beat, healer/internal/primary/election, healer/internal/primary/term]
+          allow: [$gostd, healer/topology, healer/detector$, healer/planner, healer/internal/concurrent/beat, healer/internal/primary/election, healer/internal/primary/restore, healer/internal/primary/term]
         executor:
           list-mode: strict
           files: ["${config-path}/executor/*.go", "!$test"]

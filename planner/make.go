@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"healer/events"
+	"healer/internal/primary/restore"
 	"healer/topology"
 )
 
@@ -32,6 +33,11 @@ func Make(t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	if _, ok := obs.Node(t.Node); !ok {
 		return p, refuse(NodeUnknown, t.Node, "healer config check shows the nodes",
 			"%s is not a node of cluster %s", t.Node, obs.Cluster)
+	}
+	if r := restore.Of(obs); r.Unfinished() && t.Kind != Drop {
+		// Any other plan could carry rows between the restored history and the abandoned one.
+		return p, refuse(restore.Code, r.Node, "if the command was killed, run it again: healer node restore "+r.Node,
+			"all nodes are being restored from %s, and take no writes until that is finished", r.Node).wait(true)
 	}
 	made, refusal := maker(p, t, obs, pol)
 	if refusal != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"healer/detector"
+	"healer/internal/primary/restore"
 	"healer/planner"
 	"healer/topology"
 )
@@ -121,6 +122,8 @@ func Outside(w planner.World, node string) string {
 	switch {
 	case n.InRecovery:
 		return "its server is a standby"
+	case restore.Of(w.Observation).Unfinished():
+		return "the cluster is being restored from a backup"
 	case w.Observation.Rebuilding(node):
 		return "it is being added, rebuilt or readmitted"
 	case w.Replaced(node):

@@ -92,6 +92,9 @@ func chosenGrants(c *config.Config, role string, readable bool) (out []grants.St
 	if readOnly || rebuilds || quorum {
 		out = append(out, ifAllowed("To let that take effect", "EXECUTE ON FUNCTION pg_catalog.pg_reload_conf()", role))
 	}
+	if rebuilds {
+		out = append(out, ifAllowed("To end the recovery of a server from which all nodes are restored", "EXECUTE ON FUNCTION pg_catalog.pg_promote(boolean, integer)", role))
+	}
 	if len(c.Nodes) < 2 {
 		out = append(out, grants.Statement{Why: "To let a single server get a second node: the owner of most tables will own the publication and the subscriptions", SQL: firstOwner})
 	}

@@ -15,7 +15,7 @@ import (
 
 // Commands are the commands of `healer node` that need no agent.
 func Commands(check config.DSNCheck) []*cobra.Command {
-	return []*cobra.Command{listCommand(check), addCommand(check), dropCommand(check), rebuildCommand(check), readmitCommand(check)}
+	return []*cobra.Command{listCommand(check), addCommand(check), dropCommand(check), rebuildCommand(check), readmitCommand(check), restoreCommand(check)}
 }
 
 // common are the flags of all of them.

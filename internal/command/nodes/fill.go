@@ -28,12 +28,18 @@ type fillOptions struct {
 const connectionUsage = "how the others connect to a node: `NODE=CONNINFO`; default as they do already, or the DSN of the file"
 
 func fillFlags(cmd *cobra.Command) *fillOptions {
+	o, f := copyFlags(cmd), cmd.Flags()
+	f.StringVar(&o.asked.From, "from", "", "copy from this node; default: the first that reads from all others")
+	f.BoolVar(&o.fill.Prepared, "schema-prepared", false, "the schema is there: run no pg_dump")
+	return o
+}
+
+// copyFlags are those of the fillFlags that a restore has too.
+func copyFlags(cmd *cobra.Command) *fillOptions {
 	o, f := &fillOptions{}, cmd.Flags()
 	f.BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
-	f.StringVar(&o.asked.From, "from", "", "copy from this node; default: the first that reads from all others")
 	f.BoolVar(&o.dryRun, "dry-run", false, "show what would be done, and do nothing")
 	f.StringVar(&o.fill.Bin, "pg-bin", "", "look for pg_dump in this `DIR`; default PATH")
-	f.BoolVar(&o.fill.Prepared, "schema-prepared", false, "the schema is there: run no pg_dump")
 	f.IntVar(&o.fill.Jobs, "jobs", 2, "how many tables to copy at once")
 	f.DurationVar(&o.fill.Pause, "pause-limit", 10*time.Second, "how long the source may apply nothing for the snapshot")
 	f.DurationVar(&o.catchUp, "catch-up-limit", time.Hour, "how long replication may take to catch up")

@@ -36,7 +36,7 @@ func (m *observed) carryOut(ctx context.Context, job workflow.Job, say io.Writer
 	env := m.Env(sourceName)
 	env.Publisher, env.Journal = bus, executor.Publishing{Local: &progress{out: say}, Publisher: bus, Cluster: m.Config.Cluster}
 	running, end := m.untilCancelled(ctx, job.Plan)
-	job.Member.Locked = m.unlock != nil
+	job.Member.Locked = job.Member.Locked || m.unlock != nil
 	out := workflow.Run(running, env, job)
 	m.endTurn()
 	end()

@@ -43,6 +43,8 @@ type Job struct {
 	// OneWriter is set if clients write only to the primary. The node then gets the current values of its peers' sequences, and
 	// no range or residue class of its own.
 	OneWriter bool
+	// Kept is set if the sequences whose numbers no column shows have their right values already, so that they need no note.
+	Kept bool
 	// DryRun reports what would be set, and changes nothing.
 	DryRun bool
 }
@@ -185,7 +187,7 @@ func (r *run) readNode(ctx context.Context, node string) (catalog, error) {
 func (r *run) one(ctx context.Context, q *sequence) (out Result) {
 	t := task{node: r.Node, values: values{of: q}, own: q.usable()}
 	switch {
-	case r.OneWriter && !q.plain(): // followPeers has already set it
+	case (r.OneWriter || r.Kept) && !q.plain(): // followPeers or the caller has already set it
 	case len(q.Columns) == 0:
 		t.note("belongs to no column of a replicated table: set it as %s needs it", r.Node)
 	case !q.plain():

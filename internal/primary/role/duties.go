@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"healer/internal/primary/election"
+	"healer/internal/primary/restore"
 	"healer/internal/primary/term"
 	"healer/planner"
 	"healer/topology"
@@ -178,7 +179,8 @@ func (s *step) resetSettings() {
 		return
 	}
 	since := latest(s.server(s.node).startedAt, s.announcedAt)
-	if !s.Policy.OneWriter && !planner.WasFoundEmpty(s.node, s.World.Observation) { // a rebuild makes the server read-only too
+	closedByPlan := planner.WasFoundEmpty(s.node, s.World.Observation) || restore.Of(s.World.Observation).Unfinished()
+	if !s.Policy.OneWriter && !closedByPlan {
 		s.ensure(s.task(ResetReadOnly, ""), since, Action{Limit: slowLimit})
 	}
 	if set := s.task(SetStandbyNames, ""); !s.Policy.Quorum && set.running == 0 {

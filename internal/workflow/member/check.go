@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"healer/config"
-	"healer/internal/mesh"
 	"healer/planner"
 	"healer/postgres/conninfo"
 	"healer/topology"
@@ -32,7 +31,8 @@ func Refused(r *planner.Refusal) error {
 
 // replan plans again, because the mesh may have changed during the wait for an operator or for the lock.
 func (r *run) replan(ctx context.Context) error {
-	if r.seen = mesh.New(r.Engine, r.Servers).Observe(ctx); ctx.Err() != nil {
+	r.seen = r.look(ctx)
+	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	t := r.Trigger

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"healer/config"
 	"healer/internal/data/server/schema"
 	"healer/postgres/conninfo"
 	"healer/topology"
@@ -30,7 +31,7 @@ func (r *filling) readDump(ctx context.Context, bin string) (d dump, err error) 
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // any leftovers are readable only by this user
 	archive, list := filepath.Join(dir, "archive"), filepath.Join(dir, "list")
-	if err := r.pgDump(ctx, bin, archive); err != nil {
+	if err := r.dumpSchema(ctx, bin, archive); err != nil {
 		return d, err
 	}
 	keyNames, err := r.keyNames(ctx)
@@ -76,36 +77,50 @@ func (r *filling) rewrite(script string, change func(sql string) string) string 
 	return out.String()
 }
 
-func (r *filling) pgDump(ctx context.Context, bin, archive string) error {
-	source, _ := r.Config.Node(r.source)
-	dsn, err := conninfo.Parse(source.DSN)
-	if err != nil {
-		return fmt.Errorf("dsn of node %s: %w", r.source, err)
-	}
+func (r *filling) dumpSchema(ctx context.Context, bin, archive string) error {
 	var encoding string
 	if err := r.Servers[r.source].JSON(ctx, &encoding, encodingSQL); err != nil {
 		return err
 	}
+	source, _ := r.Config.Node(r.source)
 	// Dump in the right encoding: the server converts a whole script before its SET client_encoding can take effect.
-	cmd := exec.CommandContext(ctx, filepath.Join(bin, "pg_dump"), "--schema-only", "--no-subscriptions", "--format=custom", "--file="+archive,
-		"--exclude-schema="+schema.JournalSchema, "--encoding="+topology.ClientEncoding(encoding), "--dbname="+dsn.Without("password").String())
+	cmd, err := pgDump(ctx, bin, source, "--schema-only", "--no-subscriptions", "--format=custom", "--file="+archive,
+		"--exclude-schema="+schema.JournalSchema, "--encoding="+topology.ClientEncoding(encoding))
+	if err == nil {
+		_, err = r.output(cmd)
+	}
+	return err
+}
+
+// pgDump returns the command that dumps a node.
+func pgDump(ctx context.Context, bin string, n config.Node, args ...string) (*exec.Cmd, error) {
+	dsn, err := conninfo.Parse(n.DSN)
+	if err != nil {
+		return nil, fmt.Errorf("dsn of node %s: %w", n.Name, err)
+	}
+	cmd := exec.CommandContext(ctx, filepath.Join(bin, "pg_dump"), append(args, "--dbname="+dsn.Without("password").String())...)
 	cmd.Env = append(os.Environ(), "PGCONNECT_TIMEOUT=10")
 	if password := dsn.Get("password"); password != "" { // keep it out of the process list
 		cmd.Env = append(cmd.Env, "PGPASSWORD="+password)
 	}
-	_, err = r.output(cmd)
-	return err
+	return cmd, nil
 }
 
 func (r *filling) output(cmd *exec.Cmd) (string, error) {
+	out, err := output(cmd)
+	if err != nil {
+		return "", &topology.Fault{Code: "pg_dump", Node: r.source, Hint: "see that its role may read the schema, or make the tables by hand: --schema-prepared", Err: err}
+	}
+	return out, nil
+}
+
+// output runs a program of PostgreSQL.
+func output(cmd *exec.Cmd) (string, error) {
 	var said bytes.Buffer
 	cmd.Stderr = &said
 	out, err := cmd.Output()
 	if err != nil {
-		return "", &topology.Fault{
-			Code: "pg_dump", Node: r.source, Hint: "see that its role may read the schema, or make the tables by hand: --schema-prepared",
-			Err: fmt.Errorf("%s: %w: %s", filepath.Base(cmd.Path), err, firstError(said.String())),
-		}
+		return "", fmt.Errorf("%s: %w: %s", filepath.Base(cmd.Path), err, firstError(said.String()))
 	}
 	return string(out), nil
 }

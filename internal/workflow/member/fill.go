@@ -34,6 +34,8 @@ type FillOptions struct {
 	Unattended bool
 	// Replace is set if agents rebuild a node because it cannot follow the primary. Its schema is then replaced too.
 	Replace bool
+	// Restore is set if a Restore fills the node.
+	Restore bool
 }
 
 // filling is a run of a plan that copies all rows to the node: a rebuild, or the addition of a new node.

@@ -56,11 +56,11 @@ func (r *run) link(ctx context.Context, from, to string) (engine.Link, error) {
 			out.Slot = name
 		}
 	}
-	for _, n := range r.seen.Nodes {
-		if known || n.Name == from || n.Name == to || !n.Reachable {
+	for _, name := range r.Config.Names() { // in a restore, also the nodes that are filled later
+		if n, seen := r.seen.Node(name); known || name == from || name == to || seen && !n.Reachable {
 			continue
 		}
-		l, ok, err := r.Engine.LinkOf(ctx, n.Name, from)
+		l, ok, err := r.Engine.LinkOf(ctx, name, from)
 		if err != nil {
 			return out, err
 		}

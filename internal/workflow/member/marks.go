@@ -82,12 +82,7 @@ func (r *run) stop(ctx context.Context) error {
 
 // release takes the node back. The bars are removed last, because without them no later run of the plan would finish the job.
 func (r *run) release(ctx context.Context) error {
-	if !r.equal.IsZero() {
-		if err := r.Engine.MarkEqual(ctx, r.node, r.equal); err != nil {
-			return err
-		}
-	}
-	if err := r.Engine.MarkProven(ctx, r.node, r.target().Identity); err != nil {
+	if err := r.markWhole(ctx); err != nil {
 		return err
 	}
 	// The rows have just been compared, so pending comparisons are done too.
@@ -107,6 +102,16 @@ func (r *run) release(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// markWhole records on the node that it lacks nothing.
+func (r *run) markWhole(ctx context.Context) error {
+	if !r.equal.IsZero() {
+		if err := r.Engine.MarkEqual(ctx, r.node, r.equal); err != nil {
+			return err
+		}
+	}
+	return r.Engine.MarkProven(ctx, r.node, r.target().Identity)
 }
 
 // committed returns a time such that every earlier commit on any node is already visible on that node.

@@ -34,6 +34,8 @@ type replacing struct {
 	*filling
 	// loaded is the source's schema as the node has got it.
 	loaded dump
+	// undo and redo, if not nil, return what else to run before and after the dump, in its transaction.
+	undo, redo func(context.Context) ([]part, error)
 }
 
 func newReplacing(f *filling) *replacing {
@@ -56,13 +58,15 @@ func (r *replacing) Handlers() map[planner.StepKind]executor.Handler {
 		return stop.Apply(ctx, p, s)
 	})
 	all[planner.StepClear] = plain(r.dropSlots)
-	all[planner.StepSchema] = plain(func(ctx context.Context) error {
-		return inOrder(ctx, r.replaceSchema, r.emptyTables, r.bringSettings, r.admitToJournal, r.rights)
-	})
+	all[planner.StepSchema] = plain(r.takeSchema)
 	for kind, h := range all {
 		all[kind] = step.Checked(h.Check, r.guarded(h.Apply))
 	}
 	return all
+}
+
+func (r *replacing) takeSchema(ctx context.Context) error {
+	return inOrder(ctx, r.replaceSchema, r.emptyTables, r.bringSettings, r.admitToJournal, r.rights)
 }
 
 // guarded keeps commits that wait for confirmation from blocking a step. If the node turns out not to follow its new copy either,

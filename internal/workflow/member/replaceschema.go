@@ -57,6 +57,14 @@ BEGIN
 		EXECUTE sql;
 	END LOOP;
 	FOR sql IN
+		SELECT format('GRANT %%s ON SCHEMA %%I TO %%s', privilege, nspname, coalesce(nullif(role, 0)::regrole::text, 'PUBLIC'))
+		FROM pg_namespace, LATERAL (VALUES (nspowner, 'USAGE'), (nspowner, 'CREATE'), (CASE WHEN nspname = 'public' THEN 0::oid END, 'USAGE')) usual(role, privilege)
+		WHERE nspname !~ '^(pg_|information_schema$|` + schema.JournalSchema + `$)' AND pg_has_role(nspowner, 'USAGE') AND role IS NOT NULL
+			AND NOT EXISTS (SELECT FROM aclexplode(coalesce(nspacl, acldefault('n', nspowner))) WHERE (grantee, privilege_type) = (role, privilege))
+	LOOP
+		EXECUTE sql;
+	END LOOP;
+	FOR sql IN
 		SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %%s %%s %%s ALL ON %%s %%s', defaclrole::regrole, 'IN SCHEMA ' || nullif(defaclnamespace, 0)::regnamespace, verb,
 			'{"r": "TABLES", "S": "SEQUENCES", "f": "FUNCTIONS", "T": "TYPES", "n": "SCHEMAS", "L": "LARGE OBJECTS"}'::jsonb ->> defaclobjtype::text,
 			preposition || coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
@@ -108,7 +116,15 @@ func (r *replacing) replacement(ctx context.Context, d dump) ([]part, error) {
 	drop := part{sql: fmt.Sprintf(dropAllSQL, db.QuoteLiteral(string(db.TextArray(schemas)))), fault: func(err error) error {
 		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: errors.New("its schema cannot be dropped: " + serverMessage(err))}
 	}}
-	return append([]part{drop}, parts...), nil
+	if r.undo == nil {
+		return append([]part{drop}, parts...), nil
+	}
+	before, err := r.undo(ctx)
+	if err != nil {
+		return nil, err
+	}
+	after, err := r.redo(ctx)
+	return slices.Concat([]part{drop}, before, parts, after), err
 }
 
 // rehearseReplacing replaces the schema in a transaction that it rolls back. So a node that lacks a role or an extension keeps its rows.

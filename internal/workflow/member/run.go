@@ -17,6 +17,7 @@ import (
 	"healer/internal/data/repair/repairs"
 	"healer/internal/data/sequences"
 	"healer/internal/mesh"
+	"healer/internal/primary/restore"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"
@@ -112,12 +113,7 @@ type run struct {
 
 // New returns the Workflow for the plan, without querying any server. The caller must close it.
 func New(waiter *wait.Waiter, o Options) Workflow {
-	nodes := o.Observation.Names()
-	r := &run{
-		Options: o, waiter: waiter, waiting: wait.Options{Nodes: nodes, GiveUp: wait.Servers(o.Servers, nodes)},
-		node: o.Plan.Node, source: o.Plan.Source, peers: o.Plan.Survivors, seen: o.Observation,
-		to: map[string]engine.Link{}, back: map[string]engine.Link{}, unlock: func() {},
-	}
+	r := newRun(waiter, o)
 	switch o.Plan.Kind {
 	case planner.Readmit:
 		return &readmission{run: r}
@@ -125,10 +121,22 @@ func New(waiter *wait.Waiter, o Options) Workflow {
 		return &dropping{r}
 	default:
 		r.waiting.Copy, r.waiting.Source = r.node, r.source
+		if o.Fill.Restore {
+			return newRefilling(&filling{run: r})
+		}
 		if o.Fill.Replace {
 			return newReplacing(&filling{run: r})
 		}
 		return &filling{run: r}
+	}
+}
+
+func newRun(waiter *wait.Waiter, o Options) *run {
+	nodes := o.Observation.Names()
+	return &run{
+		Options: o, waiter: waiter, waiting: wait.Options{Nodes: nodes, GiveUp: wait.Servers(o.Servers, nodes)},
+		node: o.Plan.Node, source: o.Plan.Source, peers: o.Plan.Survivors, seen: o.Observation,
+		to: map[string]engine.Link{}, back: map[string]engine.Link{}, unlock: func() {},
 	}
 }
 
@@ -201,8 +209,17 @@ func plain(do func(context.Context) error) step.Apply {
 
 // observe observes the mesh again. It fails if a node is unreachable, because that node would seem to have no subscriptions.
 func (r *run) observe(ctx context.Context) error {
-	r.seen = mesh.New(r.Engine, r.Servers).Observe(ctx)
+	r.seen = r.look(ctx)
 	return cmp.Or(ctx.Err(), r.group().Unreachable())
+}
+
+// look reads the run's mesh, which in a restore lacks the nodes that are filled later.
+func (r *run) look(ctx context.Context) topology.Observation {
+	seen := mesh.New(r.Engine, r.Servers).Observe(ctx)
+	if r.Fill.Restore {
+		return restore.Among(seen, r.Observation.Names())
+	}
+	return seen
 }
 
 func (r *run) state(node string) topology.NodeState {

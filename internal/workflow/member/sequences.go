@@ -11,7 +11,7 @@ import (
 )
 
 func (r *run) sequenceJob() sequences.Job {
-	job := sequences.Job{Node: r.node, Peers: r.peers, Servers: r.Servers, OneWriter: r.Config.Writers == config.WritersPrimary}
+	job := sequences.Job{Node: r.node, Peers: r.peers, Servers: r.Servers, OneWriter: r.Config.Writers == config.WritersPrimary, Kept: r.Fill.Restore}
 	for _, t := range r.tables {
 		job.Tables = append(job.Tables, t.TableName)
 	}
