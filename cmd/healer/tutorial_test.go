@@ -30,7 +30,36 @@ func isolated(ctx context.Context, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, "unshare", append([]string{"--net", "--ipc", "--pid", "--mount-proc", "--kill-child"}, args...)...)
 }
 
-// The tutorial's commands run as they are written, and print what it shows. Only ssh, scp and systemctl are stand-ins.
+// commands returns what a reader types: each pipeline, also in the body of a loop, and each command that && or ; joins to one.
+// What is quoted, such as the command for ssh, is an argument.
+func commands(script string) (all []string) {
+	script = strings.NewReplacer("\\\n", " ", "|\n", "| ").Replace(script)
+	script = regexp.MustCompile(`"[^"]*"|'[^']*'`).ReplaceAllString(script, "TEXT")
+	for _, c := range regexp.MustCompile(`\n|;|&&`).Split(script, -1) {
+		c = strings.TrimSpace(c)
+		if !regexp.MustCompile(`^(|for .*|do|do sleep \d+|done)$`).MatchString(c) {
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+func TestTutorialIsShort(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/tutorial.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	setUp, _, found := strings.Cut(string(page), "\n## Change a password")
+	typed := commands(blocks([]byte(setUp), "sh"))
+	t.Logf("%d commands:\n%s", len(typed), strings.Join(typed, "\n"))
+	if !found || len(typed) == 0 || len(typed) > 15 {
+		t.Error("want 15 commands at most from one server to three nodes")
+	}
+}
+
+// The tutorial's commands run as they are written, none fails, and they print what it shows. Only ssh, scp and systemctl are
+// stand-ins.
 func TestTutorial(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
@@ -42,12 +71,8 @@ func TestTutorial(t *testing.T) {
 	}
 	page, err := os.ReadFile("../../docs/tutorial.md")
 	must(err)
-	script := blocks(page, "sh")
-	if n := len(regexp.MustCompile(`(?m)(^ *|until |do )healer `).FindAllString(script, -1)); n > 15 {
-		t.Errorf("%d commands of Healer, want 15 at most", n)
-	}
 	if said, err := isolated(t.Context(), "setpriv", "ip", "link", "add", "lan", "type", "bridge").CombinedOutput(); err != nil {
-		t.Skipf("the tutorial's hosts need root, namespaces, util-linux and iproute2: %v: %s", err, said)
+		pgtest.Needs(t, "root, namespaces, util-linux and iproute2", fmt.Errorf("%w: %s", err, said))
 	}
 
 	programs, err := localpg.Prepare(t.Context(), 0)
@@ -60,7 +85,8 @@ func TestTutorial(t *testing.T) {
 	unit, err := filepath.Abs("../../deploy/package/healer-agent.service")
 	must(err)
 	must(exec.Command("install", "-D", self, dir+"/bin/healer").Run())
-	must(os.WriteFile(dir+"/page.sh", []byte(script), 0o600))
+	must(os.WriteFile(dir+"/page.sh", []byte(blocks(page, "sh")), 0o600))
+	must(os.WriteFile(dir+"/application.sql", []byte(blocks(page, "sql")), 0o600))
 
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()
@@ -71,6 +97,9 @@ func TestTutorial(t *testing.T) {
 	if err != nil {
 		logs, _ := exec.Command("sh", "-c", `tail -n 25 "$0"/db?/agent.log`, dir).CombinedOutput()
 		t.Fatalf("%v\n%s", err, logs)
+	}
+	if complaint := regexp.MustCompile(`(?m)^.*(ERROR|WARNING):.*`).Find(said); complaint != nil {
+		t.Errorf("a server has complained: %s", complaint)
 	}
 	rest := slices.Collect(strings.Lines(string(said)))
 	for want := range strings.Lines(blocks(page, "text")) {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,8 +21,8 @@ import (
 // settings are the flags.
 type settings struct {
 	dsn, out, cluster, output string
-	writers, commit           string
-	ignored                   []string
+	writers, commit, slotsMax string
+	ignored, trusted                   []string
 	ports                     ports
 	force, dry, secure        bool
 }
@@ -55,6 +56,8 @@ Exits 0 when the file was written, 1 when not.`),
 	f.StringVar(&s.cluster, "cluster", "", "the cluster's `NAME`; default: the database's")
 	f.StringVar(&s.writers, "writers", string(config.WritersAll), "the nodes that clients write to, `all|primary`; primary is for applications that were written for one server")
 	f.StringVar(&s.commit, "commit", string(config.CommitLocal), "when a commit is acknowledged, `local|quorum`; with quorum a node can die without losing one")
+	f.StringArrayVar(&s.trusted, "trust", nil, "a `ROLE` for schema.trust: its functions may run with Healer's rights; may be repeated")
+	f.StringVar(&s.slotsMax, "slots-max-bytes", "", "slots.max_bytes: the WAL that a server retains for a lost node, a `SIZE` such as 10GiB")
 	f.StringArrayVar(&s.ignored, "ignore", nil, "a `SUBSCRIPTION` that is not to be followed; may be repeated")
 	f.IntVar(&s.ports.gossip, "gossip-port", 7941, "the first `PORT` of the agents' gossip; agents on one host count on")
 	f.IntVar(&s.ports.api, "api-port", 8081, "the first `PORT` of the agents' HTTP server")
@@ -91,6 +94,12 @@ func (s *settings) check(environ []string) (conninfo.Params, error) {
 	}
 	if c := config.Commit(s.commit); c != config.CommitLocal && c != config.CommitQuorum {
 		return nil, fmt.Errorf("--commit %q: use local or quorum", s.commit)
+	}
+	if slices.Contains(s.trusted, "") {
+		return nil, errors.New(`--trust "": name a role, such as the owner of your tables`)
+	}
+	if s.slotsMax != "" && !regexp.MustCompile(`^\d+([KMGT]iB)?$`).MatchString(s.slotsMax) {
+		return nil, fmt.Errorf("--slots-max-bytes %q: use a size such as 10GiB", s.slotsMax)
 	}
 	for _, p := range []struct {
 		flag string
@@ -130,7 +139,8 @@ func (s *settings) run(cmd *cobra.Command, given conninfo.Params, check config.D
 	}
 	p.write(config.Writers(s.writers))
 	p.chooseCommit(config.Commit(s.commit))
-	p.raiseTrust(m)
+	p.trust(m, s.trusted)
+	p.limitSlots(s.slotsMax)
 	if s.secure {
 		p.secure()
 	}

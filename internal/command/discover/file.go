@@ -61,6 +61,29 @@ func (p *plan) write(w config.Writers) {
 		"set writers to primary (--writers primary)")
 }
 
+// trust writes schema.trust with the roles that the operator has named.
+func (p *plan) trust(m mesh, named []string) {
+	if len(named) == 0 {
+		p.raiseTrust(m)
+		return
+	}
+	var roles []string
+	for _, role := range named {
+		roles = append(roles, yamlString(role))
+	}
+	p.settings += trustLine(strings.Join(roles, ", "))
+}
+
+func trustLine(list string) string {
+	return "schema: {trust: [" + list + "]}    # the roles that may have Healer's rights (docs/security.md#owners-of-tables)\n"
+}
+
+func (p *plan) limitSlots(size string) {
+	if size != "" {
+		p.settings += "slots: {max_bytes: " + size + "}    # the WAL that a server retains for a lost node (docs/nodes.md#a-long-absence)\n"
+	}
+}
+
 // raiseTrust shows schema.trust as a comment: whether a role may have Healer's rights is for a person to say.
 func (p *plan) raiseTrust(m mesh) {
 	var roles []string
@@ -74,7 +97,7 @@ func (p *plan) raiseTrust(m mesh) {
 	}
 	slices.Sort(roles)
 	list := strings.Join(slices.Compact(roles), ", ")
-	p.settings += "# schema: {trust: [" + list + "]}    # the roles that may have Healer's rights (docs/security.md#owners-of-tables)\n"
+	p.settings += "# " + trustLine(list)
 	p.Notes = append(p.Notes, "a migration of "+list+" is not carried if a default, a check or an index calls a function of that role: "+
 		"list it in schema.trust if it may have Healer's rights")
 }

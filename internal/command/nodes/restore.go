@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"healer/api"
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/internal/workflow"
@@ -114,10 +115,10 @@ func (m *observed) restore(cmd *cobra.Command, o restoreOptions) (*restored, err
 	return out, err
 }
 
-// agentsIdle reports whether every agent that answers keeps clients away from its node.
+// agentsIdle reports whether every agent that answers keeps clients away from its node, and runs no plan.
 func (m *observed) agentsIdle(ctx context.Context) bool {
 	for _, s := range askAgents(ctx, m.Config) {
-		if s.Primary != nil && s.Primary.NotWritable == "" {
+		if s.Primary != nil && s.Primary.NotWritable == "" || s.Current != nil && s.Current.State == api.RecoveryRunning {
 			return false
 		}
 	}

@@ -42,9 +42,12 @@ type State struct {
 	Stage  Stage
 }
 
-// Of returns the furthest stage that any server records.
+// Of returns the furthest stage that any server records. The marks of a server in recovery are those of its backup.
 func Of(obs topology.Observation) (s State) {
 	for _, n := range obs.Nodes {
+		if n.InRecovery {
+			continue
+		}
 		for _, b := range n.Bars {
 			if stage, is := StageOf(b); is && !s.Stage.Reached(stage) {
 				s = State{Node: b.Node, Server: b.Identity, Stage: stage}

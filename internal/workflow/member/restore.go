@@ -45,7 +45,7 @@ type Restore struct {
 	Choices
 	// Say shows the progress.
 	Say io.Writer
-	// AgentsIdle reports whether no agent lets clients write any more.
+	// AgentsIdle reports whether no agent lets clients write or runs a plan any more.
 	AgentsIdle func(context.Context) bool
 	// Rebuild runs the plan that fills one node.
 	Rebuild func(context.Context, planner.Trigger, planner.Plan, topology.Observation, Choices) (Report, error)
@@ -158,11 +158,13 @@ func (r *Restore) closeOthers(ctx context.Context) error {
 	if err := r.record(restore.Begun)(ctx); err != nil {
 		return err
 	}
-	err := r.await(ctx, "the agents have seen that, and ended their recoveries", func(ctx context.Context) (bool, error) {
-		err := r.observe(ctx)
-		return !slices.ContainsFunc(r.seen.Nodes, func(n topology.NodeState) bool { return len(n.Applying) > 0 }) && r.AgentsIdle(ctx), err
+	err := r.await(ctx, "the agents have seen that, and their plans have ended (healer recovery cancel ID)", func(ctx context.Context) (bool, error) {
+		return r.AgentsIdle(ctx), nil
 	})
 	if err != nil {
+		return err
+	}
+	if err := r.observe(ctx); err != nil {
 		return err
 	}
 	for _, n := range r.others() {

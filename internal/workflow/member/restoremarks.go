@@ -41,7 +41,7 @@ func (r *Restore) barUnlessBarred(ctx context.Context, on, n topology.NodeState)
 
 // incomplete reports whether a rebuild has begun to replace the node's rows.
 func (r *Restore) incomplete(node string) bool {
-	return slices.ContainsFunc(r.seen.Nodes, func(n topology.NodeState) bool {
+	return slices.ContainsFunc(r.writable(), func(n topology.NodeState) bool {
 		bar, _ := n.BarOf(node)
 		return bar.Reason == topology.BarRebuild && bar.Identity.Known()
 	})

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"healer/internal/data/server/schema"
@@ -77,7 +78,7 @@ func (r *Restore) covers(ctx context.Context, saved, n topology.NodeState) bool 
 // dump writes a node's database to a new file that only this user can read. Large objects are left out, because a restore does not
 // touch them.
 func (r *Restore) dump(ctx context.Context, node string) (string, error) {
-	name := fmt.Sprintf("healer-%s-%s-%s-*.dump", r.Config.Cluster, node, time.Now().UTC().Format("20060102T150405Z"))
+	name := fmt.Sprintf("healer-%s-%s-%s-*.dump.partial", r.Config.Cluster, node, time.Now().UTC().Format("20060102T150405Z"))
 	dir, err := filepath.Abs(r.SaveIn)
 	if err != nil {
 		return "", err
@@ -96,5 +97,6 @@ func (r *Restore) dump(ctx context.Context, node string) (string, error) {
 	if err != nil {
 		return "", errors.Join(err, os.Remove(file.Name()))
 	}
-	return file.Name(), nil
+	whole := strings.TrimSuffix(file.Name(), ".partial")
+	return whole, os.Rename(file.Name(), whole)
 }

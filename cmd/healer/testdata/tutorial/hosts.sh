@@ -1,6 +1,6 @@
-# Four hosts with empty servers for docs/tutorial.md, which is sourced at the end. Run it as process 1 of new network,
-# mount and PID namespaces. W is a directory with bin/healer and page.sh, UNIT the package's unit file.
-set -eE
+# Three hosts with servers for docs/tutorial.md, which is sourced at the end. Run it as process 1 of new network,
+# mount and PID namespaces. W is a directory with bin/healer, application.sql and page.sh, UNIT the package's unit file.
+set -eE -o pipefail
 [ $$ = 1 ]
 trap 'echo "failed: $BASH_COMMAND"' ERR
 cd "$W"
@@ -9,7 +9,7 @@ ip link set lo up
 mount -t tmpfs none /run
 ip link add name lan up type bridge
 ip address add 10.0.0.9/24 dev lan
-for i in 1 2 3 4; do
+for i in 1 2 3; do
 	ip netns add db$i
 	ip link add name to$i master lan up type veth peer name eth0 netns db$i
 	printf 'link set lo up\nlink set eth0 up\naddress add 10.0.0.%d/24 dev eth0\n' $i | ip -n db$i -batch -
@@ -19,7 +19,7 @@ mkdir -p etc/healer operator
 cp /etc/ld.so.cache etc/
 printf '%s:x:%d:%d::/:/bin/sh\n' root 0 0 postgres 901 901 healer 902 902 >etc/passwd
 printf '%s:x:%d:\n' root 0 postgres 901 healer 902 >etc/group
-printf '10.0.0.%d db%d\n' 1 1 2 2 3 3 4 4 >etc/hosts
+printf '10.0.0.%d db%d\n' 1 1 2 2 3 3 >etc/hosts
 printf '%s: files\n' hosts passwd group >etc/nsswitch.conf
 mount --bind etc /etc
 
@@ -27,7 +27,7 @@ as() { local user=$1; shift; exec setpriv --reuid "$user" --regid "$user" --clea
 
 install -d -o postgres empty
 (as postgres initdb --no-sync --locale C --encoding UTF8 --auth trust empty >/dev/null)
-printf 'host all postgres all trust\nhost all all all scram-sha-256\n' >empty/pg_hba.conf
+printf 'host all postgres all trust\nhost replication postgres all trust\nhost all all all scram-sha-256\n' >empty/pg_hba.conf
 printf "unix_socket_directories = ''\nfsync = off\nshared_buffers = 16MB\ndynamic_shared_memory_type = mmap\n" >>empty/postgresql.conf
 
 # A host is a network namespace and a directory, with its own /etc/healer and /var/lib.
@@ -45,29 +45,28 @@ end() {
 }
 
 systemctl() {
+	local data=/var/lib/postgresql/18/main
 	case "$*" in
-	"start postgresql@"* | "restart postgresql@"*)
-		(as postgres pg_ctl "$1" --silent --timeout 300 -D "$PWD/data" -o "-h $HOST" >>server.log 2>&1) ;;
+	"start postgresql@"* | "restart postgresql@"* | "stop postgresql@"*)
+		(as postgres pg_ctl "$1" --silent --timeout 300 -D $data -o "-h $HOST" >>server.log 2>&1) ;;
 	"kill --signal KILL postgresql@"*)
 		local all=
-		for p in /proc/[0-9]*; do [ ! "$p/cwd" -ef data ] || all+=" ${p#/proc/}"; done
+		for p in /proc/[0-9]*; do [ ! "$p/cwd" -ef $data ] || all+=" ${p#/proc/}"; done
 		end KILL $all ;;
-	"enable healer-agent") ;;
-	"restart healer-agent")
-		[ ! -f agent.pid ] || end TERM "$(cat agent.pid)"
+	"enable --now healer-agent")
 		. /etc/healer/agent.env
-		eval "as healer $(sed -n 's,^ExecStart=/usr/bin/,,p' "$UNIT")" >>agent.log 2>&1 &
-		echo $! >agent.pid ;;
+		eval "as healer $(sed -n 's,^ExecStart=/usr/bin/,,p' "$UNIT")" >>agent.log 2>&1 & ;;
 	*) echo "no stand-in for systemctl $*"; return 1 ;;
 	esac
 }
 export -f as end systemctl
 
-for host in db1 db2 db3 db4; do
-	mkdir -p $host/etc/healer
+for host in db1 db2 db3; do
+	mkdir -p $host/etc/healer $host/lib/postgresql/18
 	install -d -o healer $host/lib/healer
-	cp -a empty $host/data
+	cp -a empty $host/lib/postgresql/18/main
 	ssh root@$host systemctl start postgresql@
 done
+psql -h db1 -U postgres -q -v ON_ERROR_STOP=1 -f application.sql
 cd operator
 . ../page.sh
