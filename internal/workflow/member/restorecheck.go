@@ -92,7 +92,7 @@ func (r *Restore) checkNodes(context.Context) error {
 		case !n.Reachable && n.Name == r.Node:
 			return mesh.NodeUnreachable(n, stayInRecovery)
 		case !n.Reachable:
-			return mesh.NodeUnreachable(n, "start it, or it would come back with the rows that are to be replaced; or give it up: healer node drop "+n.Name+" --dry-run")
+			return mesh.NodeUnreachable(n, "see that the server runs and accepts the DSN, because its rows have to be replaced too; or give it up: healer node drop "+n.Name+" --dry-run")
 		case n.Engine != "":
 			return engine.Unsupported(n.Engine, "be restored by Healer", "make the other nodes anew from "+r.Node+" with "+n.Engine)
 		case n.InRecovery && n.Name != r.Node:
