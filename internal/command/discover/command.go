@@ -22,7 +22,7 @@ import (
 type settings struct {
 	dsn, out, cluster, output string
 	writers, commit, slotsMax string
-	ignored, trusted                   []string
+	ignored, trusted          []string
 	ports                     ports
 	force, dry, secure        bool
 }

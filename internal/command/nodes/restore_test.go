@@ -191,9 +191,9 @@ func TestRestoreAfterMistakenDelete(t *testing.T) {
 		// kills are the lines of progress at which a run is killed.
 		kills []string
 	}{
-		"the primary":     {quorum, "n1", nil},
-		"a follower":      {quorum, "n2", []string{"saving its rows", "ending its recovery", "n1: copy", "n3: back"}},
-		"all write":       {"writers: all", "n1", nil},
+		"the primary":       {quorum, "n1", nil},
+		"a follower":        {quorum, "n2", []string{"saving its rows", "ending its recovery", "n1: copy", "n3: back"}},
+		"all write":         {"writers: all", "n1", nil},
 		"all write, killed": {"writers: all", "n2", []string{"n1: slots", "n3: copy", "n3: sequences", "opening all nodes"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -242,7 +242,7 @@ func (s *rewound) staysClosed(node string) {
 		return nil
 	})
 	for _, n := range s.Mesh.Names() {
-		if s.Text(n, "SHOW transaction_read_only") != "on" {
+		if s.program(filepath.Join(s.bin, "psql"), "-XAt", "-c", "SHOW transaction_read_only", s.Mesh.Node(n).DSN()) != "on\n" {
 			s.Errorf("clients can write on %s", n)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"healer/internal/primary"
 	"healer/internal/primary/election"
 	"healer/internal/primary/quorum"
+	"healer/internal/primary/restore"
 	"healer/internal/primary/term"
 	"healer/topology"
 )
@@ -97,6 +98,8 @@ func (s *step) replaying(origin string) bool {
 func (s *step) storesCount(provider string) bool {
 	v := s.View
 	switch {
+	case restore.Of(s.World.Observation).Stage.Reached(restore.Saved): // it would bring back what the restore undoes
+		return false
 	case v.Stage == election.Serving:
 		return v.Node == provider
 	case term.WasDeposed(s.World.Observation, provider):

@@ -227,6 +227,12 @@ func (r *Restore) unlink(ctx context.Context) error {
 // stopReading disables a node's subscriptions. They stay, because their successors get the same options.
 func (r *Restore) stopReading(ctx context.Context, n topology.NodeState) error {
 	for _, sub := range n.Subscriptions {
+		// An agent applies its store once the subscription is fenced, and the store has the transactions since the backup.
+		for _, store := range sub.Stores {
+			if err := r.Engine.ForgetMark(ctx, n.Name, sub.Provider, store); err != nil {
+				return err
+			}
+		}
 		if provider, ofMesh := r.seen.Node(sub.Provider); ofMesh && sub.Enabled {
 			if _, err := r.Engine.Fence(ctx, n.Name, sub, provider.Identity); err != nil {
 				return err
