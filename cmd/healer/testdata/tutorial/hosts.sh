@@ -28,7 +28,7 @@ as() { local user=$1; shift; exec setpriv --reuid "$user" --regid "$user" --clea
 install -d -o postgres empty
 (as postgres initdb --no-sync --locale C --encoding UTF8 --auth trust empty >/dev/null)
 printf 'host all postgres all trust\nhost replication postgres all trust\nhost all all all scram-sha-256\n' >empty/pg_hba.conf
-printf "unix_socket_directories = ''\nfsync = off\nshared_buffers = 16MB\ndynamic_shared_memory_type = mmap\n" >>empty/postgresql.conf
+printf "unix_socket_directories = ''\nshared_buffers = 16MB\ndynamic_shared_memory_type = mmap\n" >>empty/postgresql.conf
 
 # A host is a network namespace and a directory, with its own /etc/healer and /var/lib.
 ssh() {
