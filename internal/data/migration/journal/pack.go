@@ -56,7 +56,7 @@ func compress(text string) (codes []byte) {
 		for n < len(text) && words[text[:n+1]] > 0 {
 			n++
 		}
-		codes = binary.BigEndian.AppendUint16(codes, uint16(words[text[:n]]))
+		codes = binary.BigEndian.AppendUint16(codes, uint16(words[text[:n]])) //nolint:gosec // no word is added past that size
 		if n < len(text) && len(words) <= math.MaxUint16 {
 			words[text[:n+1]] = len(words)
 		}
