@@ -26,15 +26,15 @@ type Readers struct {
 	known map[string][]string
 }
 
-// readersSQL selects the publications with the journal, and the command of each slot's reader. Healer's own slots are left out by name,
-// because those of a node that is being added are not yet known as the mesh's.
+// readersSQL selects the publications with the journal, and the command of each slot's reader. Healer's own slots, whose names begin
+// with healer_ or spock_, are left out by name: the observation lacks a new one, and does not know those of a node that is being added.
 const readersSQL = `SELECT jsonb_build_object(
 	'publications', ARRAY(SELECT pubname FROM pg_publication p WHERE (pubinsert OR pubdelete) AND pubname NOT IN ('healer', 'healer_inserts') AND (puballtables
 		OR EXISTS (SELECT FROM pg_publication_rel JOIN pg_class c ON c.oid = prrelid WHERE prpubid = p.oid AND relnamespace = to_regnamespace('healer_ddl'))
 		OR EXISTS (SELECT FROM pg_publication_namespace WHERE pnpubid = p.oid AND pnnspid = to_regnamespace('healer_ddl'))) ORDER BY 1),
 	'commands', (SELECT jsonb_object_agg(slot_name, coalesce(query, '')) FROM pg_replication_slots LEFT JOIN pg_stat_activity ON pid = active_pid
 		WHERE plugin = 'pgoutput' AND database = current_database() AND NOT temporary AND wal_status IS DISTINCT FROM 'lost'
-			AND slot_name !~ '^(healer_|pg_\d+_sync_)'))`
+			AND slot_name !~ '^(healer_|spock_|pg_\d+_sync_)'))`
 
 // ReadReaders finds the outside readers of a node. Of the settings it takes the mesh's publications, and what is known of the slots.
 func ReadReaders(ctx context.Context, server *postgres.Server, n topology.NodeState, s Settings) (Readers, error) {

@@ -10,6 +10,7 @@ import (
 	"healer/internal/data/server/db"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/topology"
 )
 
 // warehouse is a server outside the mesh. It subscribes to n2, which only passes on what n1 records.
@@ -93,6 +94,12 @@ func TestOutsideSubscriberGoesOn(t *testing.T) {
 	w.connect()
 	w.reading(false)
 	w.connect()
+	w.follows(true)
+
+	t.Log("a recovery slot that is newer than the observation is no reader")
+	w.Exec("n2", "SELECT pg_create_logical_replication_slot('"+topology.SeedSlotName("app", "n2", "n1")+"', 'pgoutput')")
+	_, err = w.mesh.Connect(t.Context())
+	w.Must(err)
 	w.follows(true)
 
 	t.Log("it comes later, and reads the mesh's own publication")
