@@ -12,11 +12,11 @@ import (
 	"healer/internal/data/server/db"
 )
 
-// unpackSQL reverses compress for the base64 text %s, and runs the result. PostgreSQL has no function that decompresses.
-const unpackSQL = `DO $healer$
+// unpackSQL reverses compress for the base64 text %[2]s, and runs the result. PostgreSQL has no function that decompresses.
+const unpackSQL = `DO $healer$ -- afterwards healer_ddl.version() is %[1]s
 DECLARE
 	packed pg_catalog.bytea := pg_catalog.decode('
-%s', 'base64');
+%[2]s', 'base64');
 	codes integer[];
 	words pg_catalog.bytea[];
 BEGIN
@@ -37,7 +37,7 @@ func Packed(role string) string {
 	for line := range slices.Chunk(compress(script(db.QuoteLiteral(role), bare(source()))), 120) {
 		lines.WriteString(base64.StdEncoding.EncodeToString(line) + "\n")
 	}
-	return fmt.Sprintf(unpackSQL, lines.String())
+	return fmt.Sprintf(unpackSQL, Version(), lines.String())
 }
 
 // bare removes the indentation, and the lines that have only a comment. The string constants that span lines are all SQL themselves.
