@@ -16,7 +16,7 @@ func newRecording(t *testing.T, conf map[string]string) *cluster {
 	c := newCluster(t, localpg.Options{Conf: conf, Schema: []string{"CREATE TABLE items (id int PRIMARY KEY, price int); INSERT INTO items VALUES (1, 7)"}}, nil)
 	c.cfg.Schema = config.Schema{Heal: config.HealSchema, Triggers: true}
 	c.startAll()
-	c.selects("SELECT count(*) FROM pg_event_trigger", "6")
+	c.selects("SELECT count(*) FROM pg_event_trigger", "7")
 	c.selects("SELECT healer_ddl.active()", "true")
 	return c
 }
