@@ -138,7 +138,7 @@ func (v *Verifier) open(ctx context.Context, obs topology.Observation) error {
 	case !n.Reachable:
 		return errors.New("the node cannot be read")
 	case i < 0 || n.Slots[i].WALStatus == "lost":
-		return errors.New("the node has no recovery slot " + v.o.Slot + " yet")
+		return errors.New(noSlot(v.o.Slot))
 	}
 	end, err := v.o.Mesh.Engine.FlushedLSN(ctx, v.o.Node)
 	if err != nil {

@@ -163,7 +163,7 @@ func (v *Verifier) Run(ctx context.Context) {
 		obstacle := ""
 		more, err := v.round(ctx)
 		if err != nil && ctx.Err() == nil {
-			obstacle = err.Error()
+			obstacle = explain(err, v.o.Slot)
 			v.closeSessions()
 			v.repairPart(ctx)
 		}
