@@ -17,7 +17,8 @@ func assessHarm(s Status) (out []Reason) {
 			if !harm.Is(f.Code) {
 				continue
 			}
-			if nodes[f] = append(nodes[f], n.Name); !slices.Contains(found, f) {
+			nodes[f] = append(nodes[f], n.Name)
+			if !slices.Contains(found, f) {
 				found = append(found, f)
 			}
 		}

@@ -136,7 +136,8 @@ func wanted(r *http.Request, now time.Time) (request, error) {
 		out.filter, out.any = out.any[0], nil
 	}
 	var err error
-	if out.filter.From, err = events.ParseFrom(q.Get("from"), now); err != nil {
+	out.filter.From, err = events.ParseFrom(q.Get("from"), now)
+	if err != nil {
 		return out, fmt.Errorf("from: %w", err)
 	}
 	if last := r.Header.Get("Last-Event-ID"); last != "" {

@@ -284,7 +284,8 @@ func TestHealsLinks(t *testing.T) {
 		{config.HealLinks, config.ReportRows, true},
 	} {
 		cfg := config.Defaults()
-		if cfg.Links.Heal, cfg.Verification.Repair = c.heal, c.repair; cfg.HealsLinks() != c.want {
+		cfg.Links.Heal, cfg.Verification.Repair = c.heal, c.repair
+		if cfg.HealsLinks() != c.want {
 			t.Errorf("%+v: got %t", c, !c.want)
 		}
 	}

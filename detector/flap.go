@@ -50,7 +50,8 @@ func (j *Judge) ownHoldDown(n *node) time.Duration {
 	}
 	d := j.rules.HoldDown
 	for range len(n.failures) - j.rules.FlapAfter {
-		if d = 2 * d; d >= j.rules.HoldDownMax {
+		d = 2 * d
+		if d >= j.rules.HoldDownMax {
 			break
 		}
 	}

@@ -218,7 +218,8 @@ func TestDoubtsRemainAfterAnotherAgentsVerdict(t *testing.T) {
 	now = now.Add(20 * time.Millisecond)
 	j.Merge(Evidence{Observer: "n3", Subject: "n3", Seq: 11, Condition: Answered, Identity: life(1)}, now)
 	evaluated(j, "n3", now)
-	if doubts = j.Doubts(); len(doubts) != 1 || !doubts[0].At.Equal(now) {
+	doubts = j.Doubts()
+	if len(doubts) != 1 || !doubts[0].At.Equal(now) {
 		t.Errorf("doubts %+v: want n3's answer, which may be from before", doubts)
 	}
 	now = now.Add(time.Millisecond)

@@ -69,7 +69,8 @@ func (s *silence) pass(now time.Time) (passed time.Duration, stalled bool) {
 		return 0, false
 	}
 	passed = now.Sub(s.last)
-	if stalled = passed > 2*s.tick; stalled {
+	stalled = passed > 2*s.tick
+	if stalled {
 		passed = s.tick
 	}
 	s.last, s.sum = now, s.sum+passed

@@ -108,7 +108,8 @@ func beyond(ctx context.Context, t *testing.T, url, path string) {
 	var seen []string
 	for e, err := range events.Seq(ctx, late, events.Filter{Kinds: "recovery.verified", From: events.FromStart()}) {
 		must(err)
-		if seen = append(seen, e.Subject); e.Subject == "n2" {
+		seen = append(seen, e.Subject)
+		if e.Subject == "n2" {
 			break
 		}
 	}

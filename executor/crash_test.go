@@ -98,7 +98,8 @@ func killAndResume(t *testing.T, where string) {
 	if refusal != nil {
 		t.Fatal(refusal)
 	}
-	if o = second.exec.Run(t.Context(), plan); o.State != executor.Verified && o.State != executor.Nothing {
+	o = second.exec.Run(t.Context(), plan)
+	if o.State != executor.Verified && o.State != executor.Nothing {
 		t.Fatalf("second run ended %s, %v", o.State, o.Err)
 	}
 	m.check(t, 30)

@@ -61,7 +61,8 @@ func newBench(t *testing.T, m *mesh, b *bus, agent string, change ...func(*execu
 		c(&cfg)
 	}
 	var err error
-	if out.exec, err = executor.New(cfg); err != nil {
+	out.exec, err = executor.New(cfg)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return out

@@ -323,7 +323,8 @@ func TestCancel(t *testing.T) {
 					t.Errorf("%d events of failure", n)
 				}
 				b.mesh.work, b.mesh.trouble = 0, nil
-				if o = b.recover(t, t.Context()); o.State != executor.Verified {
+				o = b.recover(t, t.Context())
+				if o.State != executor.Verified {
 					t.Fatalf("the next run ended %s, %v", o.State, o.Err)
 				}
 				b.mesh.check(t, 30)

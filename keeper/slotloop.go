@@ -85,7 +85,8 @@ func (l *slotLoop) shorten(a Action, kept topology.Slot) Action {
 	if l.k.needed != nil {
 		a.To = l.k.needed(a.Slot, a.To)
 	}
-	if a.To = nextStop(l.k.longTransactions(), kept.Confirmed, a.To); a.To <= kept.Confirmed {
+	a.To = nextStop(l.k.longTransactions(), kept.Confirmed, a.To)
+	if a.To <= kept.Confirmed {
 		a.Kind, l.at, l.waits, l.moved = Hold, kept.Confirmed, true, time.Now()
 	}
 	return a

@@ -58,7 +58,8 @@ func TestWindow(t *testing.T) {
 		trail := topology.Trail{Slots: slots, Readable: slots, Marked: first, StartedAt: 1, KeepBytes: -1, Room: true}
 		var p windowState
 		for i, now := range []topology.Milestone{first, second, third, c.now} {
-			if trail.Now = now; i == 3 && c.change != nil {
+			trail.Now = now
+			if i == 3 && c.change != nil {
 				c.change(&trail)
 			}
 			p.note(w, trail, now == c.troubled)
@@ -83,7 +84,8 @@ func TestExchange(t *testing.T) {
 		{"its standby follows", 5, 290, 280, 4},
 		{"and has caught up", 6, 400, 400, 6},
 	} {
-		if e.note(c.confirmed, topology.Standbys{End: c.end, Flushed: c.flushed}); e.safe != c.safe {
+		e.note(c.confirmed, topology.Standbys{End: c.end, Flushed: c.flushed})
+		if e.safe != c.safe {
 			t.Errorf("%s: safe before %d, want %d", c.name, e.safe, c.safe)
 		}
 	}

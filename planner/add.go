@@ -14,7 +14,8 @@ func makeAdd(p Plan, t Trigger, obs topology.Observation, _ Policy) (Plan, *Refu
 	if refusal != nil || m.joined() {
 		return p, refusal
 	}
-	if refusal = firstRefusal(m.checkNeverJoined, m.checkNoOtherRecovery, m.checkFullMesh); refusal != nil {
+	refusal = firstRefusal(m.checkNeverJoined, m.checkNoOtherRecovery, m.checkFullMesh)
+	if refusal != nil {
 		return p, refusal
 	}
 	return m.fromSource(p)

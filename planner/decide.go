@@ -99,7 +99,8 @@ func (w World) decide(t Trigger, acts bool) Case {
 	c.Trigger.Next = w.Next()
 	left := ""
 	if acts && slices.Contains(w.Orders.Cancelled, t.Node) {
-		if c.Release, left = leftovers(c.Trigger, w.Observation); len(c.Release) > 0 {
+		c.Release, left = leftovers(c.Trigger, w.Observation)
+		if len(c.Release) > 0 {
 			return c
 		}
 	}
@@ -144,7 +145,8 @@ func (w World) recoverFirst(rejoin Case, acts bool) Case {
 		return c
 	}
 	w.Seen = map[string]Seen{rejoin.Plan.ID: seen}
-	if rejoin.Plan, rejoin.Refusal, rejoin.Read = w.plan(rejoin.Trigger, acts); rejoin.Refusal != nil && rejoin.Refusal.Reason == RecoveryUnfinished {
+	rejoin.Plan, rejoin.Refusal, rejoin.Read = w.plan(rejoin.Trigger, acts)
+	if rejoin.Refusal != nil && rejoin.Refusal.Reason == RecoveryUnfinished {
 		return c
 	}
 	return rejoin

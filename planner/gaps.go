@@ -115,7 +115,8 @@ func planGap(p Plan, ranked []survivor, target survivor, from, to topology.LSN, 
 		}
 		if rows && instead == nil && in.onlyWALMissing() {
 			// The tables have to match as for transactions.
-			if in = checkDecodable(p.Node, s, target, ""); in == nil {
+			in = checkDecodable(p.Node, s, target, "")
+			if in == nil {
 				instead = &Lane{Target: target.Name, Source: s.Name, Rows: true, From: from, To: to}
 				continue
 			}

@@ -82,7 +82,8 @@ func clauses() []clause {
 		}},
 		{`flushed (\S+)`, func(t *testing.T, n *topology.NodeState, m []string) { n.Flushed = lsn(t, m[1]) }},
 		{`PostgreSQL (\d+)`, func(t *testing.T, n *topology.NodeState, m []string) {
-			if n.Version = 10000 * number(t, m[1]); n.Version < 160000 { // as the engine reports it
+			n.Version = 10000 * number(t, m[1])
+			if n.Version < 160000 { // as the engine reports it
 				n.Findings = append(n.Findings, topology.Finding{
 					Code: "version", Blocking: true, Detail: "PostgreSQL " + m[1] + ": subscriptions with origin = none need 16", Remedy: "upgrade to PostgreSQL 16 or newer",
 				})

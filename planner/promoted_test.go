@@ -46,7 +46,8 @@ func TestPromotions(t *testing.T) {
 		settled := map[string]planner.Settled{"n1": s.was}
 		for pass := range 2 { // what is not done stays due
 			var got []planner.Promotion
-			if got, settled = planner.Promotions(s.World, settled); fmt.Sprint(got) != c.want {
+			got, settled = planner.Promotions(s.World, settled)
+			if fmt.Sprint(got) != c.want {
 				t.Errorf("%s, pass %d: %v, want %s", name, pass, got, c.want)
 			}
 		}

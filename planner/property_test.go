@@ -198,7 +198,8 @@ func TestPlansHealTheModel(t *testing.T) {
 				t.Fatalf("%s is not part of the mesh again:\n%s", name, w)
 			}
 		}
-		if plan, refusal = w.plan(planner.Rejoin); refusal != nil || !plan.Empty() {
+		plan, refusal = w.plan(planner.Rejoin)
+		if refusal != nil || !plan.Empty() {
 			t.Fatalf("after the rejoin there is still something to do: %v %v", plan.Steps, refusal)
 		}
 	})

@@ -20,13 +20,16 @@ func makeReadmit(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan,
 	if refusal != nil {
 		return p, refusal
 	}
-	if p.Because, refusal = m.divergence(pol); p.Because == "" {
+	p.Because, refusal = m.divergence(pol)
+	if p.Because == "" {
 		return p, refusal
 	}
-	if refusal = firstRefusal(m.checkNoneLost, m.checkMajority, m.checkProvidersKnown, m.checkNoOtherRecovery, m.checkReconcilable); refusal != nil {
+	refusal = firstRefusal(m.checkNoneLost, m.checkMajority, m.checkProvidersKnown, m.checkNoOtherRecovery, m.checkReconcilable)
+	if refusal != nil {
 		return p, refusal
 	}
-	if p.Source, refusal = m.source(); refusal != nil {
+	p.Source, refusal = m.source()
+	if refusal != nil {
 		return p, refusal
 	}
 	p.Survivors, p.Readers, p.Fenced = m.peers(), m.peers(), true

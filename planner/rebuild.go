@@ -23,7 +23,8 @@ func makeRebuild(p Plan, t Trigger, obs topology.Observation, _ Policy) (Plan, *
 
 // fromSource adds the steps that fill the node from a survivor and link it with all other nodes.
 func (m member) fromSource(p Plan) (_ Plan, refusal *Refusal) {
-	if p.Source, refusal = m.source(); refusal != nil {
+	p.Source, refusal = m.source()
+	if refusal != nil {
 		return p, refusal
 	}
 	p.Survivors, p.Readers, p.Fenced, p.Resumed = m.peers(), m.peers(), true, m.filled()

@@ -110,7 +110,8 @@ func TestRelaying(t *testing.T) {
 		}, "remove"},
 	} {
 		m := newCutMesh()
-		if c.change(m); m.decided() != c.want {
+		c.change(m)
+		if m.decided() != c.want {
 			t.Errorf("%s: %q, want %q", name, m.decided(), c.want)
 		}
 	}
@@ -129,7 +130,8 @@ func TestAgentsAtTheEndsOfARelay(t *testing.T) {
 	if progress, _ := m.ProgressBeyondRelay("n1"); progress["n2"] != 60 {
 		t.Errorf("progress %v", progress)
 	}
-	if m.Self = "n2"; !planner.Decide(m.World).Acts {
+	m.Self = "n2"
+	if !planner.Decide(m.World).Acts {
 		t.Error("the agent of n2 does not act")
 	}
 }

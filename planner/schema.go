@@ -147,7 +147,8 @@ func listed(statements []string) string {
 	var lines []string
 	size := 0
 	for i, sql := range statements {
-		if size += len(sql); size > maxListedBytes {
+		size += len(sql)
+		if size > maxListedBytes {
 			lines = append(lines, fmt.Sprintf("and %d more statements: healer schema diff shows all", len(statements)-i))
 			break
 		}

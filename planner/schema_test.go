@@ -54,7 +54,8 @@ func TestSchemaPlanObeysOrders(t *testing.T) {
 	c := w.SchemaCase(work.Trigger("n1"))
 	var kinds []string
 	for i, s := range c.Plan.Steps {
-		if kinds = append(kinds, string(s.Kind)); i > 0 && s.After[0] != c.Plan.Steps[i-1].ID {
+		kinds = append(kinds, string(s.Kind))
+		if i > 0 && s.After[0] != c.Plan.Steps[i-1].ID {
 			t.Errorf("%s does not wait for the step before it", s.Kind)
 		}
 	}

@@ -31,7 +31,8 @@ func TestOnlyAnAnnouncedUpgradeIsAccepted(t *testing.T) {
 	if d := planner.Decide(w); len(d.Chores.Upgraded) != 1 || len(d.Cases) > 0 {
 		t.Errorf("an upgrade: %+v", d)
 	}
-	if w.Observation.Nodes[0].Proven = w.Observation.Nodes[0].Identity; w.Replaced("n1") {
+	w.Observation.Nodes[0].Proven = w.Observation.Nodes[0].Identity
+	if w.Replaced("n1") {
 		t.Error("the mark does not count")
 	}
 	for name, spoil := range map[string]func(*topology.NodeState){

@@ -153,7 +153,8 @@ func pipeline(ctx context.Context, c *pgx.Conn, queries []Query, kept *prepared)
 	err = pipe.Sync()
 	for i := 0; err == nil && i < len(queries); i++ {
 		if fresh[i] != "" {
-			if _, err = pipe.GetResults(); err != nil {
+			_, err = pipe.GetResults()
+			if err != nil {
 				break
 			}
 			kept.names[queries[i].SQL] = fresh[i]

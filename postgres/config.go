@@ -138,7 +138,8 @@ func CheckDSN(dsn string) (Endpoint, error) {
 	if err != nil {
 		return Endpoint{}, err
 	}
-	if p, err = session.Resolve(p); err != nil {
+	p, err = session.Resolve(p)
+	if err != nil {
 		return Endpoint{}, err
 	}
 	switch {

@@ -60,7 +60,8 @@ func TestBatchEndsAtItsFirstError(t *testing.T) {
 		t.Fatalf("%v, want the division", err)
 	}
 	// The statement was sent twice, and never prepared.
-	if n = -1; s.Batch(ctx, count) != nil || n != 0 {
+	n = -1
+	if s.Batch(ctx, count) != nil || n != 0 {
 		t.Errorf("%d rows, want none: the INSERT was rolled back", n)
 	}
 	if err := s.JSON(ctx, &n, "SELECT to_jsonb(a) FROM public.t"); !errors.Is(err, pgx.ErrNoRows) {
@@ -111,7 +112,8 @@ func TestSessionsAreKeptReady(t *testing.T) {
 	if err := s.Exec(ctx, `SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()`); err != nil {
 		t.Fatal(err)
 	}
-	if sessions(0); !began().After(ready) {
+	sessions(0)
+	if !began().After(ready) {
 		t.Error("a session that had ended was used")
 	}
 	end()

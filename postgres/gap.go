@@ -46,7 +46,8 @@ func (s *Server) MarkGap(ctx context.Context, lost string, from, to topology.LSN
 		made = topology.GapMark{Origin: lost, From: from, To: to, Mark: name}
 		exists := false
 		for _, g := range old {
-			if exists = exists || g.Mark == name; g.Mark == name {
+			exists = exists || g.Mark == name
+			if g.Mark == name {
 				continue
 			}
 			if err := DropMark(ctx, tx, g.Mark); err != nil {

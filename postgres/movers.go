@@ -24,11 +24,13 @@ type movers struct {
 func (s *Server) advance(ctx context.Context, name, to string) (end string, err error) {
 	conn := s.movers.take()
 	if conn == nil {
-		if conn, err = s.open(ctx, forSlow); err != nil {
+		conn, err = s.open(ctx, forSlow)
+		if err != nil {
 			return "", err
 		}
 	}
-	if err = conn.QueryRow(ctx, advanceSQL, name, to).Scan(&end); err != nil || ctx.Err() != nil || !s.movers.keep(conn) {
+	err = conn.QueryRow(ctx, advanceSQL, name, to).Scan(&end)
+	if err != nil || ctx.Err() != nil || !s.movers.keep(conn) {
 		Hangup(conn.PgConn())
 	}
 	return end, s.wrap(ctx, err)

@@ -81,7 +81,8 @@ func (s *Server) acquire(ctx context.Context) (*pgxpool.Conn, error) {
 		}()
 		conn, err := s.pool.Acquire(waiting)
 		freed := waiting.Err() != nil && ctx.Err() == nil
-		if again(); err == nil || !freed {
+		again()
+		if err == nil || !freed {
 			return conn, err
 		}
 	}

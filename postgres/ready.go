@@ -70,7 +70,8 @@ func (s *Server) keepReady(ctx context.Context) {
 	r := s.spares
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.users++; r.users == 1 {
+	r.users++
+	if r.users == 1 {
 		ctx, r.stop = context.WithCancel(context.WithoutCancel(ctx))
 		r.start = func(k kind) *spare { return s.startSpare(ctx, k) }
 		for k, n := range ahead() {
@@ -93,7 +94,8 @@ func (s *Server) startSpare(ctx context.Context, k kind) *spare {
 // leave ends one call of KeepReady, and closes the spares if it was the last.
 func (r *spares) leave() {
 	r.mu.Lock()
-	if r.users--; r.users > 0 {
+	r.users--
+	if r.users > 0 {
 		r.mu.Unlock()
 		return
 	}
@@ -116,14 +118,16 @@ func (r *spares) take(k kind) *spare {
 		return nil
 	}
 	oldest := r.of[k][0]
-	if r.of[k] = r.of[k][1:]; k != forReplication { // a server has few walsenders
+	r.of[k] = r.of[k][1:]
+	if k != forReplication { // a server has few walsenders
 		r.of[k] = append(r.of[k], r.start(k))
 	}
 	return oldest
 }
 
 func (p *spare) discard() {
-	if <-p.done; p.conn != nil {
+	<-p.done
+	if p.conn != nil {
 		Hangup(p.conn.PgConn())
 	}
 }

@@ -35,7 +35,8 @@ func (s *Server) MakeTemporary(ctx context.Context, name string) (err error) {
 	h.swapping.Lock()
 	defer h.swapping.Unlock()
 	if h.conn == nil {
-		if h.conn, err = s.source.Open(ctx, alone(nil)); err != nil {
+		h.conn, err = s.source.Open(ctx, alone(nil))
+		if err != nil {
 			return s.wrap(ctx, err)
 		}
 	}

@@ -344,7 +344,8 @@ func TestChoices(t *testing.T) {
 			p.shows("dialog:not([open])", words)
 		}
 		got := strings.Split(s.orderList(), ", ")
-		if slices.Sort(got); !slices.Equal(got, []string{"approve d1 s7", "approve h1", "keep n2 c1"}) {
+		slices.Sort(got)
+		if !slices.Equal(got, []string{"approve d1 s7", "approve h1", "keep n2 c1"}) {
 			t.Errorf("the steering calls are %q", got)
 		}
 	}

@@ -30,10 +30,12 @@ func parts() map[string]part {
 	files, err := page.ReadDir("page")
 	for _, f := range files {
 		var p part
-		if p.body, err = page.ReadFile("page/" + f.Name()); err != nil {
+		p.body, err = page.ReadFile("page/" + f.Name())
+		if err != nil {
 			break
 		}
-		if p.kind = types[path.Ext(f.Name())]; p.kind != "" {
+		p.kind = types[path.Ext(f.Name())]
+		if p.kind != "" {
 			out[f.Name()] = p
 		}
 	}

@@ -35,7 +35,8 @@ func roll(ctx context.Context, w World, a *Active, what string, statements ...st
 	if len(left) == len(w.Nodes()) {
 		return fmt.Errorf("%w: no node accepted it: %w", ErrMoot, err)
 	}
-	if a.Proof = what + " on " + order; len(left) > 0 {
+	a.Proof = what + " on " + order
+	if len(left) > 0 {
 		a.Proof += fmt.Sprintf(", but on %v only later", left)
 	}
 	return nil

@@ -183,7 +183,8 @@ func slotDrop(ctx context.Context, w World, f Fault, a *Active) error {
 		if err != nil {
 			return err
 		}
-		if dropped += len(gone); dropped < len(names) {
+		dropped += len(gone)
+		if dropped < len(names) {
 			return fmt.Errorf("%d of %d slots were dropped", dropped, len(names))
 		}
 		return nil

@@ -40,7 +40,8 @@ func duplicateKey(ctx context.Context, w World, f Fault, a *Active) error {
 	nodes, gid := []string{f.Node, f.Peer}, ""
 	for i, v := range []string{"earlier", "later"} {
 		insert := fmt.Sprintf(`insert into %s values (%s, '%s'), (%[2]s + %[4]d, 'rest')`, Drift, key[0], v, i+1)
-		if gid, err = a.prepare(ctx, w.SQL(nodes[i]), insert); err != nil {
+		gid, err = a.prepare(ctx, w.SQL(nodes[i]), insert)
+		if err != nil {
 			return err
 		}
 	}

@@ -15,7 +15,8 @@ func (e Event) absence() bool { return e.Kind == fault.LongAbsence || e.Kind == 
 
 // unattended are the plots that take the place of the others with Absences or Lasting.
 func (g *draw) unattended(s *Scenario) []plot {
-	if s.DDLTriggers = true; g.Lasting > 0 {
+	s.DDLTriggers = true
+	if g.Lasting > 0 {
 		s.Name, s.Length, s.Measure = fmt.Sprintf("lasting-%d", s.Seed), g.Lasting, true
 		return []plot{{about: "one cluster has a fault every " + g.Every.String(), make: (*draw).lasting}}
 	}

@@ -72,7 +72,8 @@ func (d *decoder) majors(n ast.Node, v reflect.Value, path string) {
 	all := make(Majors, len(words))
 	for i, word := range words {
 		var err error
-		if all[i], err = strconv.Atoi(word.String()); err != nil {
+		all[i], err = strconv.Atoi(word.String())
+		if err != nil {
 			d.bad(word, path, "%q: %s", word, useMajors)
 		}
 	}

@@ -91,7 +91,8 @@ func (d Drawing) Draw(seed uint64) *Scenario {
 		}
 		s.RoundTrip = roundTrip(seed)
 	}
-	if s.Verify = d.Verify; d.Verify {
+	s.Verify = d.Verify
+	if d.Verify {
 		g.dice = rand.New(rand.NewPCG(seed, 4)) //nolint:gosec // as in surround
 		for range 1 + g.dice.IntN(3) {
 			g.add(Event{At: g.between(0, 5*time.Second), Fault: fault.Fault{Kind: fault.SilentWrite, Node: g.node()}})
@@ -184,7 +185,8 @@ func (g *draw) plot() plot {
 	}
 	at := g.dice.IntN(sum)
 	for _, p := range all {
-		if at -= p.weight; at < 0 {
+		at -= p.weight
+		if at < 0 {
 			return p
 		}
 	}

@@ -50,7 +50,8 @@ func (g *draw) follow(s *Scenario) {
 	}
 	// In turn, so that twenty seeds have every plot with both values of writers; 28 with a quorum.
 	p := plots[s.Seed/4%uint64(len(plots))]
-	if p.make(g); len(g.events) == 0 { // this machine makes no partitions
+	p.make(g)
+	if len(g.events) == 0 { // this machine makes no partitions
 		g.handOver(g.soon())
 	}
 	s.About, s.Primary, s.Writers = p.about, true, g.Writers

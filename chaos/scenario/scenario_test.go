@@ -108,7 +108,8 @@ func TestMajors(t *testing.T) {
 		for _, m := range a.PG {
 			seen[m] = true
 		}
-		if a.PG, b.PG = nil, nil; !cmp.Equal(a, b) {
+		a.PG, b.PG = nil, nil
+		if !cmp.Equal(a, b) {
 			t.Fatalf("seed %d: its versions changed what else is drawn:\n%s", seed, cmp.Diff(a, b))
 		}
 	}
@@ -129,7 +130,8 @@ func TestRoundTrip(t *testing.T) {
 	runs := map[time.Duration]int{}
 	for seed := range uint64(300) {
 		s := d.Draw(seed)
-		if runs[s.RoundTrip]++; s.RoundTrip > 80*time.Millisecond || seed < 16 && s.RoundTrip != 0 {
+		runs[s.RoundTrip]++
+		if s.RoundTrip > 80*time.Millisecond || seed < 16 && s.RoundTrip != 0 {
 			t.Errorf("seed %d: %s", seed, s.RoundTrip)
 		}
 	}

@@ -93,7 +93,8 @@ func (r Reader) tables(ctx context.Context, conn *pgx.Conn, into *history.Server
 		return err
 	}
 	for _, t := range all {
-		if into.Tables[t.First], err = t.rows(ctx, conn); err != nil {
+		into.Tables[t.First], err = t.rows(ctx, conn)
+		if err != nil {
 			return fmt.Errorf("%s: %w", t.Name, err)
 		}
 	}

@@ -45,7 +45,8 @@ func (r *run) moveApart(ctx context.Context) (undo func(context.Context) error, 
 	}
 	for _, f := range distances(r.lab.Names(), r.s.RoundTrip, r.lab.Able) {
 		a, err := fault.Inject(ctx, r.lab, f)
-		if made = append(made, a); err != nil {
+		made = append(made, a)
+		if err != nil {
 			return undo, err
 		}
 	}

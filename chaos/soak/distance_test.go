@@ -28,7 +28,8 @@ func TestDistances(t *testing.T) {
 			}
 			got = append(got, string(f.Link)+" "+f.Target())
 		}
-		if slices.Sort(got); !slices.Equal(got, c.want) {
+		slices.Sort(got)
+		if !slices.Equal(got, c.want) {
 			t.Errorf("%s, %v: %q", c.roundTrip, c.unable, got)
 		}
 	}

@@ -68,7 +68,8 @@ func (r *run) judgeFollowers(ctx context.Context, since time.Time) {
 	equal := r.telling(func(ctx context.Context) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, r.lim.Patience)
 		defer cancel()
-		if h.Ends, err = oneserver.Read(ctx, survivors); err == nil && !h.Equal() {
+		h.Ends, err = oneserver.Read(ctx, survivors)
+		if err == nil && !h.Equal() {
 			err = errors.New("the nodes differ")
 		}
 		return err

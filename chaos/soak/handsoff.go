@@ -64,7 +64,8 @@ func (r *run) converge(ctx context.Context) {
 	r.out.app = record
 	var wrong []app.Wrong
 	rests := r.telling(func(ctx context.Context) (err error) {
-		if wrong, err = r.judgeApp(ctx, record); err == nil && len(wrong) > 0 {
+		wrong, err = r.judgeApp(ctx, record)
+		if err == nil && len(wrong) > 0 {
 			err = fmt.Errorf("%d rows are wrong, such as %s", len(wrong), wrong[0])
 		}
 		return cmp.Or(err, r.lab.Healthy(ctx))

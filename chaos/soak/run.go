@@ -125,7 +125,8 @@ func (r *run) run(ctx context.Context) (err error) {
 	if !pause(ctx, max(r.s.Afterwards, time.Until(r.out.Run.Start.Add(r.s.Length)))) {
 		return context.Cause(ctx)
 	}
-	if r.out.Skipped, _ = r.line.notMade(); len(r.out.Skipped) > 0 {
+	r.out.Skipped, _ = r.line.notMade()
+	if len(r.out.Skipped) > 0 {
 		r.log("not made: %s", strings.Join(r.out.Skipped, "; "))
 	}
 	_, troubles := r.line.notMade()
@@ -134,7 +135,8 @@ func (r *run) run(ctx context.Context) (err error) {
 	}
 	silent := r.resumed(ctx)
 	stopAsking()
-	if err = r.judge(ctx); silent != nil && err == nil {
+	err = r.judge(ctx)
+	if silent != nil && err == nil {
 		r.violate("resumed", "after the last fault had ended: %v", silent)
 	}
 	return err

@@ -283,7 +283,8 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 		for _, n := range l.Mesh().Nodes() {
 			line.Majors = append(line.Majors, n.Major())
 		}
-		if line.PG = slices.Min(line.Majors); line.PG == slices.Max(line.Majors) {
+		line.PG = slices.Min(line.Majors)
+		if line.PG == slices.Max(line.Majors) {
 			line.Majors = nil
 		}
 		for _, f := range out.Run.Faults {

@@ -89,7 +89,8 @@ func (t *timeline) one(ctx, waiting context.Context, e scenario.Event) {
 			t.skip(e.Fault, e.After+" did not come")
 			return
 		}
-		if e.Fault, ok = seen.resolve(e.Fault); !ok {
+		e.Fault, ok = seen.resolve(e.Fault)
+		if !ok {
 			t.skip(e.Fault, "nobody had that role at "+e.After)
 			return
 		}
@@ -99,7 +100,8 @@ func (t *timeline) one(ctx, waiting context.Context, e scenario.Event) {
 		return
 	}
 	if t.place != nil {
-		if e.Fault = t.place(e.Fault); e.Node == e.Peer && e.Node != "" && e.Link != fault.SQL {
+		e.Fault = t.place(e.Fault)
+		if e.Node == e.Peer && e.Node != "" && e.Link != fault.SQL {
 			t.skip(e.Fault, "its node has the role of its peer")
 			return
 		}

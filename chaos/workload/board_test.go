@@ -116,7 +116,8 @@ func TestCollidesBehindFences(t *testing.T) {
 	}
 	s.at["n2"]["n1/0"] = 1
 	s.sample("n2")
-	if s.now += 2 * fresh; collides() {
+	s.now += 2 * fresh
+	if collides() {
 		t.Error("the samples are old")
 	}
 	s.sample("n2", "n3")

@@ -47,7 +47,8 @@ func (c *client) settled(ctx context.Context) bool {
 			return false
 		}
 		d.Outcome, err = d.ended()
-		if d.Error = ""; err != nil {
+		d.Error = ""
+		if err != nil {
 			d.Error = err.Error()
 		}
 	}

@@ -58,7 +58,8 @@ func (c *client) record(t *transaction) {
 func (c *client) kind() string {
 	at := c.dice.IntN(100)
 	for _, r := range c.opts.Rates.table() {
-		if at -= r.rate; at < 0 {
+		at -= r.rate
+		if at < 0 {
 			return r.kind
 		}
 	}

@@ -63,12 +63,14 @@ func (w *Workload) sample(ctx context.Context, n Node) {
 		}
 		if err == nil {
 			got, rerr := s.Read(limit, conn)
-			if err = rerr; err == nil {
+			err = rerr
+			if err == nil {
 				w.mu.Lock()
 				w.samples = append(w.samples, got)
 				w.mu.Unlock()
 				var written, flushed int64
-				if err = conn.QueryRow(limit, logSQL).Scan(&written, &flushed); err == nil {
+				err = conn.QueryRow(limit, logSQL).Scan(&written, &flushed)
+				if err == nil {
 					for _, s := range unflushed.add(got, written, flushed) {
 						w.board.observe(s)
 					}

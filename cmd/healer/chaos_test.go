@@ -206,7 +206,8 @@ func (d *drill) strike(s struck) {
 func (d *drill) inject(ctx context.Context, f fault.Fault) (err error) {
 	d.Helper()
 	for range 3 {
-		if d.made, err = fault.Inject(ctx, d.Lab, f); !errors.Is(err, fault.ErrMoot) {
+		d.made, err = fault.Inject(ctx, d.Lab, f)
+		if !errors.Is(err, fault.ErrMoot) {
 			return err
 		}
 		if err := d.made.Heal(ctx); err != nil {

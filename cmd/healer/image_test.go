@@ -159,7 +159,8 @@ func TestImageContext(t *testing.T) {
 	}
 	ignored := []string{}
 	for line := range strings.Lines(string(raw)) {
-		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+		line = strings.TrimSpace(line)
+		if line != "" && line[0] != '#' {
 			ignored = append(ignored, line)
 		}
 	}

@@ -28,7 +28,8 @@ func TestRemediesAreDryRuns(t *testing.T) {
 	found := 0
 	check := func(where, text string) {
 		for _, c := range command.FindAllString(text, -1) {
-			if found++; destructive.MatchString(c) && !strings.Contains(c, "--dry-run") {
+			found++
+			if destructive.MatchString(c) && !strings.Contains(c, "--dry-run") {
 				t.Errorf("%s: %q lacks --dry-run", where, c)
 			}
 		}

@@ -74,7 +74,8 @@ func (g *Gossip) Start(ctx context.Context, in detector.Inbox) error {
 	}
 	g.cfg = cfg
 	if g.cfg.KeyFile != "" {
-		if g.keys, err = openKeyring(g.cfg.KeyFile); err != nil {
+		g.keys, err = openKeyring(g.cfg.KeyFile)
+		if err != nil {
 			return err
 		}
 	}
@@ -89,7 +90,8 @@ func (g *Gossip) Start(ctx context.Context, in detector.Inbox) error {
 	mc.DisableTcpPingsForNode = measured.far
 	guarded := newGuard(measured, mc.Label, g.keys, g.cfg.StreamTimeout, g.refused)
 	mc.Transport, mc.Delegate, mc.Events, mc.Alive = guarded, delegate{g}, delegate{g}, delegate{g}
-	if g.list, err = memberlist.Create(mc); err != nil {
+	g.list, err = memberlist.Create(mc)
+	if err != nil {
 		return errors.Join(&topology.Fault{
 			Class: topology.Permanent, Code: "gossip_start", Node: g.cfg.Self, Err: err,
 			Hint: "see the agent's log for what memberlist says",

@@ -36,12 +36,14 @@ type sockets struct {
 
 func openSockets(at netip.AddrPort, log *slog.Logger) (_ *sockets, err error) {
 	s := &sockets{log: log, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), stop: make(chan struct{})}
-	if s.tcp, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(at)); err != nil {
+	s.tcp, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(at))
+	if err != nil {
 		return nil, err
 	}
 	bound, _ := s.tcp.Addr().(*net.TCPAddr)
 	s.at = netip.AddrPortFrom(at.Addr(), bound.AddrPort().Port()) // the system's choice for port 0
-	if s.udp, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(s.at)); err != nil {
+	s.udp, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(s.at))
+	if err != nil {
 		return nil, errors.Join(err, s.tcp.Close())
 	}
 	_ = s.udp.SetReadBuffer(socketBuffer) // with the system's default, a burst loses some packets

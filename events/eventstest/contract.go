@@ -315,7 +315,8 @@ func sequence(t *testing.T, cluster string, b Bus) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got = append(got, e); len(got) == len(all) {
+		got = append(got, e)
+		if len(got) == len(all) {
 			break
 		}
 	}

@@ -37,7 +37,8 @@ func (r *Recorder) Publish(e events.Event) error {
 	if len(b) > events.MaxBytes {
 		return fmt.Errorf("event %s is %d bytes: at most %d are allowed", e.Kind(), len(b), events.MaxBytes)
 	}
-	if e, err = events.Decode(b); err != nil {
+	e, err = events.Decode(b)
+	if err != nil {
 		return err
 	}
 	r.mu.Lock()

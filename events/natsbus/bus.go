@@ -100,7 +100,8 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 	}
 	b := &Bus{Client: client, box: box, log: log}
 	b.stream = newStream(client, o.Replicas, recheck, retry)
-	if b.sender, err = newSender(client, box, b.stream, retry); err != nil {
+	b.sender, err = newSender(client, box, b.stream, retry)
+	if err != nil {
 		client.Close()
 		return nil, errors.Join(err, box.Close())
 	}
@@ -138,7 +139,8 @@ func (b *Bus) Publish(e events.Event) error {
 		return fmt.Errorf("event of cluster %q on the bus of cluster %q", e.Cluster, b.cluster)
 	}
 	m := outbox.Message{ID: e.ID, Subject: events.Subject(e.Cluster, e.Kind()), At: time.Now(), Body: raw}
-	if _, err = b.box.Append(m); err != nil {
+	_, err = b.box.Append(m)
+	if err != nil {
 		return b.refuse(m, err)
 	}
 	if b.full.Swap(false) {

@@ -89,7 +89,8 @@ func dial(ctx context.Context, o DialOptions, up func()) (*Client, error) {
 		}
 	}
 	c.nc = nc
-	if c.js, err = jetstream.New(nc); err != nil {
+	c.js, err = jetstream.New(nc)
+	if err != nil {
 		nc.Close()
 		return nil, fmt.Errorf("JetStream client: %w", err)
 	}

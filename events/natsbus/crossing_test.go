@@ -44,7 +44,8 @@ func TestDistantServersThatDialAtOnceGetTheirRoutes(t *testing.T) {
 	options[0].Routes, options[1].Routes = []string{options[1].RouteAt}, []string{options[0].RouteAt}
 	servers := make([]*Server, len(options))
 	check(t, parallel.Each(options, func(i int, o ServerOptions) (err error) {
-		if servers[i], err = StartServer(t.Context(), o); err == nil {
+		servers[i], err = StartServer(t.Context(), o)
+		if err == nil {
 			t.Cleanup(func() { check(t, servers[i].Shutdown(context.Background())) })
 		}
 		return err

@@ -169,7 +169,8 @@ func trio(t *testing.T) *mesh {
 			t.Fatal(err)
 		}
 		shared.dir = dir
-		if shared.mesh, err = newMesh(dir, 3); err != nil {
+		shared.mesh, err = newMesh(dir, 3)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

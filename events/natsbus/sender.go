@@ -141,14 +141,16 @@ func (s *sender) sendHead() {
 	}
 	m, err := s.box.Read(s.head)
 	if err != nil {
-		if s.badReads++; s.badReads == maxBadReads {
+		s.badReads++
+		if s.badReads == maxBadReads {
 			s.drop(err)
 		}
 		return
 	}
 	msg := message(m)
 	msg.Reply = s.inbox + strconv.FormatUint(s.head.Seq, 36)
-	switch err = s.client.nc.PublishMsg(msg); {
+	err = s.client.nc.PublishMsg(msg)
+	switch {
 	case err == nil:
 		s.announced = max(s.announced, s.head.Seq)
 	case errors.Is(err, nats.ErrMaxPayload), errors.Is(err, nats.ErrBadSubject):

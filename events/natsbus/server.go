@@ -217,7 +217,8 @@ func (o ServerOptions) serverOptions(auth *authenticator) (*server.Options, erro
 	if len(o.Routes) == 0 {
 		return opts, nil
 	}
-	if host, port, err = splitAddress(o.Route); err != nil {
+	host, port, err = splitAddress(o.Route)
+	if err != nil {
 		return nil, o.fault("nats_address", "correct nats.cluster of the node", err)
 	}
 	opts.Cluster.Name, opts.Cluster.Host, opts.Cluster.Port, opts.Cluster.Advertise = o.Cluster, host, port, o.RouteAt
@@ -282,7 +283,8 @@ func (o ServerOptions) checkStore() error {
 	err := os.MkdirAll(o.StoreDir, 0o750)
 	if err == nil {
 		var f *os.File
-		if f, err = os.CreateTemp(o.StoreDir, ".probe-*"); err == nil {
+		f, err = os.CreateTemp(o.StoreDir, ".probe-*")
+		if err == nil {
 			err = errors.Join(f.Close(), os.Remove(f.Name()))
 		}
 	}

@@ -50,7 +50,8 @@ func tries(t *testing.T, url string, a Access) (err error) {
 	check(t, err)
 	until(t, "the server answers", func() bool {
 		var nc *nats.Conn
-		if nc, err = nats.Connect(url, append(opts, nats.Timeout(patience))...); err == nil {
+		nc, err = nats.Connect(url, append(opts, nats.Timeout(patience))...)
+		if err == nil {
 			nc.Close()
 		}
 		var late net.Error

@@ -172,7 +172,8 @@ func (s *sharing) consumer(ctx context.Context) (jetstream.Consumer, error) {
 func (s *sharing) try(ctx context.Context, m jetstream.Msg) {
 	e, err := events.Decode(m.Data())
 	meta, merr := m.Metadata()
-	if err = errors.Join(err, merr); err != nil {
+	err = errors.Join(err, merr)
+	if err != nil {
 		s.logResult("an event that cannot be read is skipped", m.Term(), "reason", err)
 		return
 	}

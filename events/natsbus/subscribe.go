@@ -52,7 +52,8 @@ func (c *Client) Subscribe(ctx context.Context, f events.Filter, handle func(eve
 	var sub *nats.Subscription
 	if !f.InOrder {
 		var err error
-		if sub, err = c.nc.ChanSubscribe(subject, s.live); err != nil {
+		sub, err = c.nc.ChanSubscribe(subject, s.live)
+		if err != nil {
 			end()
 			return nil, fmt.Errorf("subscribe to %s: %w", subject, err)
 		}

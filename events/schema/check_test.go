@@ -12,7 +12,8 @@ func TestCheck(t *testing.T) {
 		if err := schema.Check(e); err != nil {
 			t.Errorf("%s: %v", e.Kind(), err)
 		}
-		if e.Data = []byte(`[1]`); schema.Check(e) == nil {
+		e.Data = []byte(`[1]`)
+		if schema.Check(e) == nil {
 			t.Errorf("%s passes with a list as its data", e.Kind())
 		}
 	}

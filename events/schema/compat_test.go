@@ -39,7 +39,8 @@ func TestEarlierEvents(t *testing.T) {
 				if err := json.Unmarshal(e.Data, data.Interface()); err != nil {
 					return nil, err
 				}
-				if e.Data, err = json.Marshal(data.Interface()); err != nil {
+				e.Data, err = json.Marshal(data.Interface())
+				if err != nil {
 					return nil, err
 				}
 				return e.Encode()

@@ -121,7 +121,8 @@ func Run(ctx context.Context, o Options) error {
 		case <-ctx.Done():
 		case err = <-a.fatal:
 		case next := <-o.Reload:
-			if a, err = a.reload(ctx, o, next); err != nil {
+			a, err = a.reload(ctx, o, next)
+			if err != nil {
 				end()
 				return err
 			}
@@ -195,16 +196,19 @@ func (p *parts) close(log *slog.Logger) error {
 }
 
 func (a *Agent) openDir(ctx context.Context, o Options) (err error) {
-	if a.dir, err = openDataDir(o.DataDir, a.cfg.Cluster, a.node); err != nil {
+	a.dir, err = openDataDir(o.DataDir, a.cfg.Cluster, a.node)
+	if err != nil {
 		return err
 	}
 	a.onClose("data directory", func(context.Context) error { a.dir.close(); return nil })
-	if a.memory, err = openMemory(a.dir.file("memory.json"), a.log); err != nil {
+	a.memory, err = openMemory(a.dir.file("memory.json"), a.log)
+	if err != nil {
 		return err
 	}
 	a.memory.ends.grown = a.passes.written
 	a.onClose("memory", func(context.Context) error { a.memory.save(); return nil })
-	if a.spill, err = a.dir.sub("spill"); err != nil {
+	a.spill, err = a.dir.sub("spill")
+	if err != nil {
 		return err
 	}
 	if err := keyset.RemoveSpilled(a.spill); err != nil {
@@ -214,7 +218,8 @@ func (a *Agent) openDir(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	if a.journal, err = executor.OpenJournal(journal, 0, 0); err != nil {
+	a.journal, err = executor.OpenJournal(journal, 0, 0)
+	if err != nil {
 		return dirFault("journal", "make the data directory writable for this user", err)
 	}
 	a.onClose("journal", func(context.Context) error { return a.journal.Close() })

@@ -119,7 +119,8 @@ func TestAgentsMergeByColumn(t *testing.T) {
 	c.Exec("n2", `UPDATE users SET hi = 59 WHERE id = 5`) // now the constraint would allow n1's change, which has lost
 	want[5] = "(old,never,50,59,1,o,9000)"
 	c.comparedAndHealthy()
-	if c.Must(c.users(want)); stored() != before {
+	c.Must(c.users(want))
+	if stored() != before {
 		t.Error("merged rows were written again")
 	}
 	for _, n := range c.Mesh.Names() {

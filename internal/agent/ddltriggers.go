@@ -44,7 +44,8 @@ func (d *schemaSync) keepTriggers(ctx context.Context) {
 		seen, again = now, time.Now().Add(triggersChecked)
 		switch {
 		case err != nil:
-			if again = time.Now().Add(triggersRetried); err.Error() != reported && ctx.Err() == nil {
+			again = time.Now().Add(triggersRetried)
+			if err.Error() != reported && ctx.Err() == nil {
 				d.log.Warn("the event triggers are not in place, so schema changes are carried by comparing the catalogs", "error", err)
 			}
 			reported = err.Error()

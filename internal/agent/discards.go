@@ -97,7 +97,8 @@ func (d *discards) others(than []subtables.Discarded) []subtables.Discarded {
 }
 
 func (d *discards) show(open []subtables.Discarded) {
-	if d.open = open; len(open) == 0 && d.failures > 0 { // another agent or an operator has repaired the rows
+	d.open = open
+	if len(open) == 0 && d.failures > 0 { // another agent or an operator has repaired the rows
 		d.due, d.failures = time.Time{}, 0
 	}
 	d.observer.facts.setDiscarded(open)

@@ -57,7 +57,8 @@ func newSecured(t *testing.T) *secured {
 		f.dirs = append(f.dirs, t.TempDir())
 	}
 	var err error
-	if f.client, err = (reach.Files{CA: f.authority.CA}).Client(true); err != nil {
+	f.client, err = (reach.Files{CA: f.authority.CA}).Client(true)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for i, n := range f.cfg.Nodes {
@@ -85,7 +86,8 @@ func (f *secured) eventually(what string, so func() error) {
 	f.t.Helper()
 	var err error
 	for begin := time.Now(); time.Since(begin) < waitLimit; {
-		if err = so(); err == nil {
+		err = so()
+		if err == nil {
 			return
 		}
 		select {

@@ -109,7 +109,8 @@ func (f *facts) readCollations(ctx context.Context, n topology.NodeState) (again
 	if f.collations == nil {
 		f.collations = map[string][]health.CollationMismatch{}
 	}
-	if f.collations[n.Name] = found; len(found) > 0 {
+	f.collations[n.Name] = found
+	if len(found) > 0 {
 		return soon
 	}
 	return began.Add(collationsEvery)
@@ -133,7 +134,8 @@ func (f *facts) readUnreceived(ctx context.Context, obs topology.Observation, ch
 		return
 	}
 	found, err := subtables.ReadUnreceived(ctx, f.survey.Engine, obs.Nodes)
-	if f.unreceivedAgain = (time.Time{}); err != nil || len(found) > 0 {
+	f.unreceivedAgain = (time.Time{})
+	if err != nil || len(found) > 0 {
 		f.unreceivedAgain = began.Add(recheckFactor * time.Since(began))
 	}
 	f.mu.Lock()

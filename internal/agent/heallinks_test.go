@@ -29,7 +29,8 @@ func TestAgentsSettleADuplicate(t *testing.T) {
 	c.mustSteer("n1", api.Resume, api.SteerRequest{})
 	var asked api.Refusal
 	c.Eventually("the question names the rows", func() error { // its mark is there before the run has ended
-		if asked = c.refused("duplicate_undecided", "n1"); !strings.Contains(asked.Why, "public.account with (id)=(1)") {
+		asked = c.refused("duplicate_undecided", "n1")
+		if !strings.Contains(asked.Why, "public.account with (id)=(1)") {
 			return errors.New(asked.Why)
 		}
 		return nil

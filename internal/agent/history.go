@@ -55,7 +55,8 @@ func (h *history) follow(e events.Event) {
 func (h *history) shown() (current, last *api.Recovery) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if current = cmp.Or(h.current, h.elsewhere()); current != nil {
+	current = cmp.Or(h.current, h.elsewhere())
+	if current != nil {
 		current = new(*current)
 		current.Duration = api.Duration(max(time.Since(current.Started), 0))
 	}

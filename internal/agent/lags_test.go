@@ -98,7 +98,8 @@ func TestLinksThatAreBehind(t *testing.T) {
 		{"for too long", time.Minute + time.Second + behindAfter, meshAt(walPage+8, 100, 200), true},
 		{"it has arrived", 2 * time.Minute, meshAt(walPage+16, walPage+8, 200), false},
 	} {
-		if l.record(c.obs, begin.Add(c.after)); (len(l.behind(c.obs)) > 0) != c.behind {
+		l.record(c.obs, begin.Add(c.after))
+		if (len(l.behind(c.obs)) > 0) != c.behind {
 			t.Errorf("%s: behind are %v", c.name, l.behind(c.obs))
 		}
 	}

@@ -19,7 +19,8 @@ func (a *Agent) resolveListenAddrs(ctx context.Context, _ Options) error {
 	m := listen.Member{Name: a.node}
 	if a.self.Listen != "" {
 		var err error
-		if m.Listen, err = netip.ParseAddr(a.self.Listen); err != nil {
+		m.Listen, err = netip.ParseAddr(a.self.Listen)
+		if err != nil {
 			return err
 		}
 	}
@@ -43,7 +44,8 @@ func (a *Agent) resolveListenAddrs(ctx context.Context, _ Options) error {
 			}
 		}
 		var err error
-		if *p.to, err = a.host.Place(ctx, m, addr, others); err != nil {
+		*p.to, err = a.host.Place(ctx, m, addr, others)
+		if err != nil {
 			return err
 		}
 	}

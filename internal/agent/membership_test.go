@@ -35,7 +35,8 @@ func (c *cluster) shows(words string) (text string) {
 	c.Helper()
 	c.Eventually("the status says "+words, func() error {
 		s, err := c.status("n3")
-		if text = fmt.Sprintf("%+v", s); !strings.Contains(text, words) {
+		text = fmt.Sprintf("%+v", s)
+		if !strings.Contains(text, words) {
 			return fmt.Errorf("%v: %w", s.Reasons, err)
 		}
 		return nil

@@ -56,7 +56,8 @@ func (c *chores) resumeMissed(ctx context.Context, w planner.World, r planner.Re
 	sub := r.Subscription
 	resume := func() (bool, error) { return c.engine.Resume(ctx, c.node, sub.Name) }
 	m := &missed{node: c.node, provider: sub.Provider, release: func() {}}
-	if m.rows, err = c.engine.Missed(ctx, c.node, sub.Name); err != nil || len(m.rows) == 0 {
+	m.rows, err = c.engine.Missed(ctx, c.node, sub.Name)
+	if err != nil || len(m.rows) == 0 {
 		return resume()
 	}
 	defer func() { m.release() }()
@@ -70,7 +71,8 @@ func (c *chores) resumeMissed(ctx context.Context, w planner.World, r planner.Re
 	}
 	c.log.Warn("rows that an apply worker does not find are put there", "node", c.node, "subscription", sub.Name, "rows", len(m.rows), "deleted", len(m.placeholders))
 	tried.Failed(r.Brought(), false, w.Now)
-	if done, err = resume(); len(m.placeholders) == 0 {
+	done, err = resume()
+	if len(m.placeholders) == 0 {
 		return done, err
 	}
 	if done {
@@ -100,7 +102,8 @@ func (c *chores) provideMissedRows(ctx context.Context, w planner.World, m *miss
 		return err
 	}
 	m.group, m.release, m.repair = group, release, c.repairs.Begin(repairs.Purpose{Work: permit.Unblock, Node: c.node})
-	if m.lacked, err = c.engine.Clock(ctx, m.provider); err != nil {
+	m.lacked, err = c.engine.Clock(ctx, m.provider)
+	if err != nil {
 		return err
 	}
 	var pairs []engine.Pair
@@ -197,7 +200,8 @@ func (m *missed) supply(ctx context.Context, row bykey.RowSet) error {
 // parent.Columns.
 func (m *missed) wants(ctx context.Context, parent *bykey.RowSet) (_ bool, err error) {
 	if m.tables == nil {
-		if m.tables, err = m.group.Tables(ctx); err != nil {
+		m.tables, err = m.group.Tables(ctx)
+		if err != nil {
 			return false, err
 		}
 	}

@@ -90,7 +90,8 @@ func story(got []events.Event) error {
 			if err != nil {
 				return err
 			}
-			if next[entry.Run]++; entry.Seq != next[entry.Run] {
+			next[entry.Run]++
+			if entry.Seq != next[entry.Run] {
 				return fmt.Errorf("entry %d of run %s came in the place of %d", entry.Seq, entry.Run, next[entry.Run])
 			}
 			continue

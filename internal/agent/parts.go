@@ -71,7 +71,8 @@ func (a *Agent) openBroker(ctx context.Context) error {
 	}
 	access := natsbus.Authentication{TokenFile: a.cfg.NATS.TokenFile, ReaderTokenFile: a.cfg.NATS.ReaderTokenFile, Shared: hooks.Names(a.cfg.Hooks)}
 	if t := a.cfg.NATS.TLS; t.CertFile != "" {
-		if access.TLS, err = a.certificate("nats", tlsfile.Files{Cert: t.CertFile, Key: t.KeyFile, CA: t.CAFile}); err != nil {
+		access.TLS, err = a.certificate("nats", tlsfile.Files{Cert: t.CertFile, Key: t.KeyFile, CA: t.CAFile})
+		if err != nil {
 			return err
 		}
 	}

@@ -41,7 +41,8 @@ func patroniFailsOver(t *testing.T, o localpg.Options) {
 		ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 		defer cancel()
 		var err error
-		if p, err = s.UnderPatroni(ctx); err != nil {
+		p, err = s.UnderPatroni(ctx)
+		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {

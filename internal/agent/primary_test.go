@@ -55,7 +55,8 @@ func (c *cluster) oneOf(nodes ...string) (primary string) {
 	c.Helper()
 	c.Eventually("there is a new primary", func() (err error) {
 		for _, primary = range nodes {
-			if err = c.check(primary, "/primary"); err == nil {
+			err = c.check(primary, "/primary")
+			if err == nil {
 				break
 			}
 		}

@@ -70,9 +70,11 @@ func (p *promotions) handle(ctx context.Context, n topology.NodeState, withheld 
 	if withheld != "" && withheld != t.withheld {
 		p.warn(n.Name, withheld)
 	}
-	if t.withheld = withheld; withheld == "" && time.Since(t.last) >= sequencesAgain {
+	t.withheld = withheld
+	if withheld == "" && time.Since(t.last) >= sequencesAgain {
 		done := p.advance(ctx, n)
-		if t.count, t.last = t.count+1, time.Now(); done || t.count >= sequenceAttempts {
+		t.count, t.last = t.count+1, time.Now()
+		if done || t.count >= sequenceAttempts {
 			p.handled[n.Name] = planner.Settled{Server: n.Identity, Advanced: true}
 		}
 	}

@@ -65,7 +65,8 @@ func (l *localNode) keepPublications(ctx context.Context) {
 		if !maps.Equal(before, last.changes) {
 			l.observer.view.catalogs.Add(1)
 		}
-		if l.observer.facts.readUnreceived(ctx, obs, due); !due || l.keeper == nil {
+		l.observer.facts.readUnreceived(ctx, obs, due)
+		if !due || l.keeper == nil {
 			continue
 		}
 		begun := time.Now()

@@ -84,7 +84,8 @@ func (s *scheduler) pass(ctx context.Context, glance bool) (w planner.World) {
 	if glance {
 		w = s.observer.world(s.observer.glance(ctx))
 	}
-	if glance = glance && atRest(w); !glance { // plans for nodes need a full observation
+	glance = glance && atRest(w)
+	if !glance { // plans for nodes need a full observation
 		w = s.observer.world(s.observer.observe(ctx))
 	}
 	if ctx.Err() != nil {

@@ -40,7 +40,8 @@ func (a *Agent) reload(ctx context.Context, o Options, next *config.Config) (*Ag
 		return fresh, nil
 	}
 	a.log.Error("the configuration is not reloaded", "error", err)
-	if fresh, err = start(ctx, before); err != nil {
+	fresh, err = start(ctx, before)
+	if err != nil {
 		return nil, errors.Join(err, a.close(a.log))
 	}
 	return fresh, nil

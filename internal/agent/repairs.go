@@ -31,8 +31,11 @@ func (s *savedRepairs) Repairs(_ context.Context, id string) api.Repairs {
 	var err error
 	if id == "" {
 		out.Repairs, err = saved.List(dir, listedRepairs)
-	} else if one, err = saved.Open(dir, id); err == nil {
-		out.Repairs = append(out.Repairs, one.Repair)
+	} else {
+		one, err = saved.Open(dir, id)
+		if err == nil {
+			out.Repairs = append(out.Repairs, one.Repair)
+		}
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		out.Problem = err.Error()

@@ -64,7 +64,8 @@ type checked struct {
 func newSchemaSync(s *scheduler, schemas *drift.Watcher, finder linkheal.Finder, dataDir string) *schemaSync {
 	d := &schemaSync{scheduler: s, schemas: schemas, finder: finder, file: agreed.File(dataDir), read: map[string]checked{}, stale: make(chan struct{}, 1)}
 	var err error
-	if d.agreed, err = agreed.Open(d.file); err != nil {
+	d.agreed, err = agreed.Open(d.file)
+	if err != nil {
 		s.log.Warn("the agreed schema is forgotten: what differs now is not carried", "error", err)
 	}
 	return d
@@ -93,7 +94,8 @@ func (d *schemaSync) run(ctx context.Context) {
 func (d *schemaSync) pass(ctx context.Context) (soon bool) {
 	w := d.observer.last()
 	if !d.learn(ctx, w) {
-		if d.schemas.Refresh(ctx); !d.learn(ctx, w) {
+		d.schemas.Refresh(ctx)
+		if !d.learn(ctx, w) {
 			return true
 		}
 	}
@@ -163,7 +165,8 @@ func (d *schemaSync) learn(ctx context.Context, w planner.World) bool {
 		read[n.Name], now[n.Name] = checked{r, state, w.Now}, r
 	}
 	news = news || len(read) != len(d.read) || d.onlyAuthor() != d.question.Primary
-	if d.read = read; news {
+	d.read = read
+	if news {
 		d.agreed.Learn(now)
 		if err := d.agreed.Save(d.file); err != nil {
 			d.log.Warn("cannot save the agreed schema", "error", err)

@@ -59,7 +59,8 @@ func (c *selfChecks) start(ctx context.Context, e *env, dataDir string) {
 	repeat := func(name string, every time.Duration, check func() topology.Finding) {
 		for pause := every; postgres.Pause(ctx, pause) == nil; {
 			f := check()
-			if pause = every; f.Code != "" {
+			pause = every
+			if f.Code != "" {
 				pause = recheckAfter
 			}
 			if c.set(name, f) && f.Code != "" {

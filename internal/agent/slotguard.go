@@ -41,13 +41,15 @@ func (g *slotGuard) warn(near []planner.SlotRelease) {
 	const remedy = "bring it back, or make room on the disk. At the limit agents give up its slots if they may, and it has to be readmitted: docs/nodes.md#a-long-absence"
 	var slots, nodes []string
 	for _, r := range near {
-		if slots, nodes = append(slots, r.Slot.Name), append(nodes, r.Slot.To); !slices.Contains(g.warned, r.Slot.Name) {
+		slots, nodes = append(slots, r.Slot.Name), append(nodes, r.Slot.To)
+		if !slices.Contains(g.warned, r.Slot.Name) {
 			g.log.Warn("slot is at risk: "+r.Why, "slot", r.Slot.Name, "for", r.Slot.To, "remedy", remedy)
 			g.report(events.SlotAtRisk, r, remedy)
 		}
 	}
 	var f topology.Finding
-	if g.warned = slots; len(slots) > 0 {
+	g.warned = slots
+	if len(slots) > 0 {
 		f = topology.Finding{
 			Code: "wal_near_limit", Remedy: remedy,
 			Detail: fmt.Sprintf("the WAL that %s keeps for %s has reached half of its limit", g.node, strings.Join(nodes, " and ")),

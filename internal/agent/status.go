@@ -77,7 +77,8 @@ func (src *statusSource) nodes(w planner.World, agents []string, builds map[stri
 		state, _ := obs.Node(v.Node)
 		state.Findings = findings[v.Node]
 		n := nodeOf(v, state, slices.Contains(agents, v.Node))
-		if n.Joining = obs.Rebuilding(v.Node); w.ComparisonPending(v.Node) {
+		n.Joining = obs.Rebuilding(v.Node)
+		if w.ComparisonPending(v.Node) {
 			n.Uncompared = uncompared(v.Node, obs)
 		}
 		n.Unsent, n.AgentVersion = unsent[v.Node], builds[v.Node]

@@ -49,7 +49,8 @@ func (c *controller) Steer(_ context.Context, verb api.Verb, r api.SteerRequest)
 			last.At = now.UTC()
 			continue
 		}
-		if last, err = c.control.Set(e, now); err != nil {
+		last, err = c.control.Set(e, now)
+		if err != nil {
 			return control.Entry{}, "", commandFault("not_saved", "correct the request, or see that the agent can write to its data directory", "%w", err)
 		}
 	}

@@ -109,7 +109,8 @@ func TestOnlyThePrimaryTakesWrites(t *testing.T) {
 		t.Error("a transaction has outlived the switchover")
 	}
 	var invoice int
-	if c.Must(c.writesOn("n3", 2).QueryRow(c.Context(), "SELECT nextval('invoice')").Scan(&invoice)); invoice != 501 {
+	c.Must(c.writesOn("n3", 2).QueryRow(c.Context(), "SELECT nextval('invoice')").Scan(&invoice))
+	if invoice != 501 {
 		t.Errorf("invoice %d follows 500", invoice)
 	}
 

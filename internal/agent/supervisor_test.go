@@ -44,7 +44,8 @@ func TestWatchdog(t *testing.T) {
 	go func() {
 		defer close(over)
 		supervised(ctx, slog.New(slog.DiscardHandler), func() {
-			if looks++; looks == 3 {
+			looks++
+			if looks == 3 {
 				close(hangs)
 				<-goOn
 			}

@@ -115,7 +115,8 @@ func (c *comparer) reportDivergence(kind events.Kind, d verification.Difference)
 func keyText(r verification.Row) string {
 	parts := make([]string, len(r.Key))
 	for i, v := range r.Key {
-		if parts[i] = v; i < len(r.Columns) { // otherwise the table has no key, and v is the whole row
+		parts[i] = v
+		if i < len(r.Columns) { // otherwise the table has no key, and v is the whole row
 			parts[i] = r.Columns[i] + "=" + v
 		}
 	}

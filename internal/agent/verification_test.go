@@ -72,7 +72,8 @@ func driftingRows(t *testing.T, engine string) {
 		rows[0].Cause != "not_sent" || rows[1].Cause != "not_sent" {
 		t.Errorf("the status has %+v, want a row that differs and one that is missing on n3, because that was not sent", rows)
 	}
-	if s, err = c.status("n2"); err != nil || len(s.Verification.Left) != 1 || s.Verification.Left[0].Table != "public.loose" {
+	s, err = c.status("n2")
+	if err != nil || len(s.Verification.Left) != 1 || s.Verification.Left[0].Table != "public.loose" {
 		t.Errorf("not compared: %+v, %v, want the table without a key", s.Verification, err)
 	}
 
@@ -115,7 +116,8 @@ func driftingRows(t *testing.T, engine string) {
 	}
 	both(true)
 	compared(1)
-	if s, err = c.status("n3"); err != nil || s.Verification.Rows[0].Cause != "conflict" {
+	s, err = c.status("n3")
+	if err != nil || s.Verification.Rows[0].Cause != "conflict" {
 		t.Errorf("%+v, %v: want that a conflict is the cause", s.Verification, err)
 	}
 }

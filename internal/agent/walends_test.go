@@ -80,7 +80,8 @@ func TestLogEndsOutliveTheAgent(t *testing.T) {
 	m.ends.Hear("n1", end(7, 1, 1, 100, 10))
 	m.ends.readOwn("n2", topology.NodeState{Reachable: true, Identity: topology.Identity{SystemID: 9}, Flushed: 50}, time.Unix(10, 0))
 	m.save()
-	if m, err = openMemory(path, slog.New(slog.DiscardHandler)); err != nil {
+	m, err = openMemory(path, slog.New(slog.DiscardHandler))
+	if err != nil {
 		t.Fatal(err)
 	}
 	if got := m.node("n1").End; got.Flushed != 100 || got.Identity.SystemID != 7 || !got.At.Equal(time.Unix(10, 0)) {

@@ -152,7 +152,8 @@ func agentFiles(f Facts) (out []Finding) {
 		for _, n := range f.Agents[agent].Nodes {
 			known = append(known, n.Name)
 		}
-		if slices.Sort(known); len(known) > 0 && !slices.Equal(known, f.Observation.Names()) {
+		slices.Sort(known)
+		if len(known) > 0 && !slices.Equal(known, f.Observation.Names()) {
 			out = append(out, Finding{
 				Code: "agent_file", Severity: Warning, Remedy: "copy the current file to its host, then: systemctl reload healer-agent",
 				Detail: fmt.Sprintf("the agent of %s watches %s, but this file has %s", agent, strings.Join(known, ", "), strings.Join(f.Observation.Names(), ", ")),

@@ -140,7 +140,8 @@ func (g *Group) Sessions(ctx context.Context) (conns []*pgconn.PgConn, release f
 // meant for a single goroutine that makes many short comparisons.
 func (g *Group) Hold(ctx context.Context) (_ *Group, release func(), err error) {
 	holding := *g
-	if holding.held, release, err = g.Sessions(ctx); err != nil {
+	holding.held, release, err = g.Sessions(ctx)
+	if err != nil {
 		release()
 		return nil, nil, err
 	}

@@ -40,7 +40,8 @@ const (
 func (b *Balancers) Told(who string, primary bool, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.asked = now; now.Sub(b.cleaned) > forgetAfter {
+	b.asked = now
+	if now.Sub(b.cleaned) > forgetAfter {
 		maps.DeleteFunc(b.askers, func(_ string, c checks) bool { return now.Sub(c.last) > forgetAfter })
 		b.cleaned = now
 	}
@@ -53,10 +54,14 @@ func (b *Balancers) Told(who string, primary bool, now time.Time) {
 	case b.askers == nil:
 		b.askers = map[string]checks{}
 	}
-	if c.last = now; primary {
+	c.last = now
+	if primary {
 		c.passed, c.failed = c.passed+1, 0
-	} else if c.failed++; c.failed >= failedChecks {
-		c.passed = 0
+	} else {
+		c.failed++
+		if c.failed >= failedChecks {
+			c.passed = 0
+		}
 	}
 	b.askers[who] = c
 }

@@ -12,14 +12,17 @@ func TestOnlyWhoKeepsAskingFollows(t *testing.T) {
 	now := time.Unix(1000, 0)
 	for _, want := range []bool{false, false, true} {
 		now = now.Add(time.Second)
-		if b.Told("haproxy", false, now); b.Follow(now) != want {
+		b.Told("haproxy", false, now)
+		if b.Follow(now) != want {
 			t.Errorf("at %s: want %t", now, want)
 		}
 	}
-	if b.Said("haproxy", true); !b.Elsewhere(now) || b.Elsewhere(now.Add(3*time.Second)) {
+	b.Said("haproxy", true)
+	if !b.Elsewhere(now) || b.Elsewhere(now.Add(3*time.Second)) {
 		t.Error("what a balancer has said holds just until its next check is overdue")
 	}
-	if b.Said("haproxy", false); b.Elsewhere(now) || b.Follow(now.Add(time.Minute)) {
+	b.Said("haproxy", false)
+	if b.Elsewhere(now) || b.Follow(now.Add(time.Minute)) {
 		t.Error("a balancer is remembered for too long")
 	}
 }

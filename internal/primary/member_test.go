@@ -252,7 +252,8 @@ func TestDeadPrimaryIsReplacedAtOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := settled(t, 0)
-				if c.world.Kill("n1"); agentToo {
+				c.world.Kill("n1")
+				if agentToo {
 					c.kill("n1")
 				}
 				c.expect(150*time.Millisecond, "n2")

@@ -65,7 +65,8 @@ func TestEndTerms(t *testing.T) {
 		}, ""},
 	} {
 		w := fencedOff(c.n3)
-		if c.change(w.Observation.Nodes); endTerms(w) != c.want {
+		c.change(w.Observation.Nodes)
+		if endTerms(w) != c.want {
 			w = fencedOff(c.n3)
 			c.change(w.Observation.Nodes)
 			t.Errorf("%s: %s\nwant %s", name, endTerms(w), c.want)
@@ -97,7 +98,8 @@ func TestUnfenced(t *testing.T) {
 	if got := primary.Unfenced(w, []string{"n1", "n3"}); len(got) != 2 || got[0].Subscription.Provider != "n1" || got[1].Node != "n3" {
 		t.Errorf("after the loss: %+v", got)
 	}
-	if w.Lives[0].State = planner.StateUp; len(primary.Unfenced(w, []string{"n1"})) > 0 {
+	w.Lives[0].State = planner.StateUp
+	if len(primary.Unfenced(w, []string{"n1"})) > 0 {
 		t.Error("a node that others reach is to be fenced")
 	}
 	if got := primary.Unfenced(fencedOff(0x50), []string{"n1"}); len(got) > 0 {
@@ -132,7 +134,8 @@ func TestOrderIsProvenOnlyIfItWasKept(t *testing.T) {
 				early = early || old.Progress < 0x50
 			}
 			o := primary.JudgeOrder(before, w)
-			if proven = proven || len(o.Proven) > 0; len(o.Released) > 0 {
+			proven = proven || len(o.Proven) > 0
+			if len(o.Released) > 0 {
 				next.Takeover = topology.Takeover{}
 			}
 		}

@@ -31,7 +31,8 @@ func (p *CopyProgress) Take(now Copies, at time.Time, patience time.Duration) (s
 	}
 	busy, tracks := len(now.Tables) < len(p.tables), map[topology.TableName]*copyTrack{}
 	for _, c := range now.Tables {
-		if tracks[c.Table] = p.tables[c.Table]; tracks[c.Table] == nil {
+		tracks[c.Table] = p.tables[c.Table]
+		if tracks[c.Table] == nil {
 			tracks[c.Table] = &copyTrack{last: c, moved: at, failures: now.Failures}
 		}
 		if t := tracks[c.Table]; t.advances(c, now.Failures) {
@@ -55,7 +56,8 @@ func (p *CopyProgress) Take(now Copies, at time.Time, patience time.Duration) (s
 // progress only once the worker has got further than the earlier workers.
 func (t *copyTrack) advances(now Copy, failures int64) bool {
 	was := t.last
-	if t.last = now; now.PID != was.PID {
+	t.last = now
+	if now.PID != was.PID {
 		t.furthest = max(t.furthest, was.Bytes)
 		return false
 	}

@@ -99,7 +99,8 @@ func (r Refresh) tables(ctx context.Context) ([]rowsync.Spec, error) {
 
 // refreshed predicts what Engine.Subscribed will return after the refresh.
 func (r Refresh) refreshed(ctx context.Context, node, provider string) (ready []engine.Replica, copying []topology.TableName, err error) {
-	if copying, err = r.Engine.Unready(ctx, node, provider); err != nil {
+	copying, err = r.Engine.Unready(ctx, node, provider)
+	if err != nil {
 		return nil, nil, err
 	}
 	for _, u := range r.Missed {

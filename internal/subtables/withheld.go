@@ -110,7 +110,8 @@ func (o *Offer) read(ctx context.Context, g *mesh.Group) error {
 	entries := map[topology.TableName][]string{}
 	o.Recorded = map[topology.TableName]bool{}
 	for _, r := range got[0] {
-		if entries[tableOf(r)] = append(entries[tableOf(r)], string(r[2])); db.IsTrue(r[3]) {
+		entries[tableOf(r)] = append(entries[tableOf(r)], string(r[2]))
+		if db.IsTrue(r[3]) {
 			o.Recorded[tableOf(r)] = true
 		}
 	}

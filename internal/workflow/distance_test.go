@@ -62,7 +62,8 @@ func TestRoundTripsDoNotGrow(t *testing.T) {
 			for _, n := range []string{"n2", "n3"} {
 				got, err := localpg.Value[string](ctx, l.Mesh.Node(n), fmt.Sprintf(`select concat_ws(' ', (select count(*) from many_1), (select count(*) from many_%d),
 					(select count(*) from parted), (select count(*) from log), count(*) filter (where v = 'n1'), count(*) filter (where v = 'n3')) from t`, manyTables))
-				if l.Must(err); got != "1 1 10000 500 250 250" {
+				l.Must(err)
+				if got != "1 1 10000 500 250 250" {
 					t.Errorf("%s has these numbers of rows: %s", n, got)
 				}
 			}

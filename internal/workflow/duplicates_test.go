@@ -214,7 +214,8 @@ func keptN2(ctx context.Context, l workflowtest.Lab) {
 	l.Helper()
 	for _, n := range l.Mesh.Names() {
 		got, err := localpg.Value[string](ctx, l.Mesh.Node(n), `select string_agg(o.id || mail, ' ' order by o.id) from orders o join users u on u.id = o.u`)
-		if l.Must(err); got != "2n2 3n2" {
+		l.Must(err)
+		if got != "2n2 3n2" {
 			l.Errorf("%s has the orders %q, want both, of n2's user", n, got)
 		}
 	}

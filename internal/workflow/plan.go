@@ -24,7 +24,8 @@ func Plan(ctx context.Context, e Inspector, t planner.Trigger, obs topology.Obse
 			return p, refusal, nil
 		}
 		var err error
-		if seen, err = Read(ctx, e, seen, p.Node, read); err != nil {
+		seen, err = Read(ctx, e, seen, p.Node, read)
+		if err != nil {
 			return p, nil, err
 		}
 	}
@@ -43,7 +44,8 @@ func Read(ctx context.Context, e Inspector, seen planner.Seen, node string, read
 		return planner.Seen{Observation: obs, Identity: true}, err
 	}
 	obs, err := e.Inspect(ctx, seen.Observation, node)
-	if seen.Locked = wait.Locked(err); seen.Locked != nil {
+	seen.Locked = wait.Locked(err)
+	if seen.Locked != nil {
 		return seen, nil //nolint:nilerr // it is a refusal
 	}
 	return planner.Seen{Observation: obs, Identity: seen.Identity, Tables: true}, err

@@ -113,7 +113,8 @@ func (l *relayLab) round(try bool, dies planner.StepKind) (res relay.Result) {
 func (l *relayLab) handedOver() {
 	l.Helper()
 	for res := (relay.Result{}); !res.Ended; { // on a busy machine a worker may start too late
-		if res = l.round(true, ""); !res.Done {
+		res = l.round(true, "")
+		if !res.Done {
 			l.Fatalf("%+v", res.Failure)
 		}
 	}
@@ -164,7 +165,8 @@ func (l *relayLab) leavesAWorkingLink() {
 		l.Arrives(l.ctx, "n1", "n3")
 	}
 	res := l.round(false, "")
-	if l.planned = nil; res.Marked || res.Failure != nil || l.count("n3", "pg_subscription where not subenabled") > 0 {
+	l.planned = nil
+	if res.Marked || res.Failure != nil || l.count("n3", "pg_subscription where not subenabled") > 0 {
 		l.Fatalf("a link that delivers was taken over: %+v", res)
 	}
 }

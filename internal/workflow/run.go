@@ -120,7 +120,8 @@ func Run(ctx context.Context, env Env, job Job) Outcome {
 	case member.Workflow:
 		out.Member = w.Report()
 	}
-	if out.Unclean = r.close(ctx, w); out.Unclean != nil {
+	out.Unclean = r.close(ctx, w)
+	if out.Unclean != nil {
 		r.Log.Debug("a session of the run did not end cleanly", "recovery", job.Plan.ID, "error", out.Unclean)
 	}
 	return out
@@ -162,7 +163,8 @@ func open(env Env, job Job) *run {
 		o.Conflicts = betweenLiveNodes(o.Conflicts)
 	default:
 	}
-	if o.Repair = env.Repairs.Begin(purpose); job.Rows != nil {
+	o.Repair = env.Repairs.Begin(purpose)
+	if job.Rows != nil {
 		o.Repair = job.Rows.Repair
 	}
 	r := &run{Env: env, job: job, nodes: step.NewNodes(env.Engine, o, job.Observation)}
@@ -261,7 +263,8 @@ func (r *run) gaps() *gap.Replayer {
 // Replan implements executor.Replanner. The run uses the new observation from then on.
 func (r *run) Replan(ctx context.Context, _ planner.Plan) (planner.Plan, *planner.Refusal, error) {
 	t := r.job.Trigger
-	if t.Lost = r.Lost(); r.job.Next != nil {
+	t.Lost = r.Lost()
+	if r.job.Next != nil {
 		t.Next = r.job.Next()
 	}
 	obs, err := r.waiter.Refresh(ctx)

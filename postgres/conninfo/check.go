@@ -46,7 +46,8 @@ func (p Params) Hosts() ([]Host, error) {
 			h.Name = h.Addr
 		}
 		var err error
-		if h.Port, err = portOf(at(ports, min(i, len(ports)-1))); err != nil {
+		h.Port, err = portOf(at(ports, min(i, len(ports)-1)))
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -54,7 +55,8 @@ func (p Params) Hosts() ([]Host, error) {
 }
 
 func portOf(s string) (uint16, error) {
-	if s = strings.Trim(s, space); s == "" {
+	s = strings.Trim(s, space)
+	if s == "" {
 		return DefaultPort, nil
 	}
 	n, err := strconv.ParseUint(s, 10, 16)

@@ -65,7 +65,8 @@ func split(dsn string) ([]word, error) {
 
 func splitWords(s string) (words []word, err error) {
 	for {
-		if s = strings.TrimLeft(s, space); s == "" {
+		s = strings.TrimLeft(s, space)
+		if s == "" {
 			return words, nil
 		}
 		key, rest, ok := strings.Cut(s, "=")
@@ -81,7 +82,8 @@ func splitWords(s string) (words []word, err error) {
 		rest = strings.TrimLeft(rest, space)
 		quoted := strings.HasPrefix(rest, "'")
 		var value string
-		if value, s, ok = cutValue(rest, quoted); !ok {
+		value, s, ok = cutValue(rest, quoted)
+		if !ok {
 			return nil, errors.New("a single quote in it is not closed")
 		}
 		words = append(words, word{Param{key, value}, !quoted && isSecret(key)})
@@ -98,7 +100,8 @@ func cutValue(s string, quoted bool) (value, rest string, ok bool) {
 		switch c := s[i]; {
 		case c == '\\':
 			// A backslash at the very end is ignored.
-			if i++; i < len(s) {
+			i++
+			if i < len(s) {
 				b.WriteByte(s[i])
 			}
 		case quoted && c == '\'':

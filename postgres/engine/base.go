@@ -109,7 +109,8 @@ func readBase(ctx context.Context, s *postgres.Server, more ...postgres.Query) (
 		return b, err
 	}
 	err = s.Exec(ctx, maySlotsSQL)
-	if b.Replicates = err == nil; postgres.Is(err, "42501") {
+	b.Replicates = err == nil
+	if postgres.Is(err, "42501") {
 		return b, nil
 	}
 	return b, err

@@ -199,7 +199,8 @@ func (e *Engine) subscriptionTo(ctx context.Context, node, provider string) (*po
 
 // subscriptionsTo reads the current state of the node's subscription to each of the providers.
 func (e *Engine) subscriptionsTo(ctx context.Context, node string, providers ...string) (s *postgres.Server, out []Subscription, err error) {
-	if s, err = e.server(node); err != nil {
+	s, err = e.server(node)
+	if err != nil {
 		return nil, nil, err
 	}
 	subs, err := e.subscriptions(ctx, s)

@@ -76,7 +76,8 @@ type linkEnds struct {
 }
 
 func (e *Engine) linkEnds(ctx context.Context, node, provider string) (l linkEnds, err error) {
-	if l.to, l.sub, err = e.subscriptionTo(ctx, node, provider); err != nil {
+	l.to, l.sub, err = e.subscriptionTo(ctx, node, provider)
+	if err != nil {
 		return l, err
 	}
 	from, t, err := e.at(ctx, provider)

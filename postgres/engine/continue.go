@@ -88,7 +88,8 @@ func (e *Engine) RenewSlot(ctx context.Context, provider, node string) (topology
 			return topology.Slot{}, err
 		}
 		// Until its slot exists, the new subscription may be identifiable only by its name.
-		if sub, err = e.named(ctx, s, sub.Name); err != nil {
+		sub, err = e.named(ctx, s, sub.Name)
+		if err != nil {
 			return topology.Slot{}, err
 		}
 	}

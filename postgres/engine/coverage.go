@@ -146,7 +146,8 @@ func decodable(ctx context.Context, s *postgres.Server, slot string, from topolo
 		all = all[n:]
 		fits := !slices.ContainsFunc(set, differs)
 		if fits && set[0].Young {
-			if fits, err = s.Decodes(ctx, slot, from, set[0].Set); err != nil {
+			fits, err = s.Decodes(ctx, slot, from, set[0].Set)
+			if err != nil {
 				return nil, nil, err
 			}
 		}

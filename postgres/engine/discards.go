@@ -42,7 +42,8 @@ func (e *Engine) ResolveDiscards(ctx context.Context, node string, sub topology.
 		_, err := tx.Exec(ctx, d.ResolveDiscards(sub.Name, commits))
 		return err
 	}
-	if err = s.Tx(ctx, []string{postgres.LockWait}, resolve); postgres.Is(err, "23505") { // another session has just recorded some of them
+	err = s.Tx(ctx, []string{postgres.LockWait}, resolve)
+	if postgres.Is(err, "23505") { // another session has just recorded some of them
 		err = s.Tx(ctx, []string{postgres.LockWait}, resolve)
 	}
 	return err

@@ -56,7 +56,8 @@ func (e *Engine) CheckPublication(ctx context.Context, node string) (changed, co
 		}
 		for _, name := range []string{pubAll, pubInserts} {
 			did, err := setPublication(ctx, tx, name, have.of(name), lists[name])
-			if changed = changed || did; err != nil {
+			changed = changed || did
+			if err != nil {
 				return err
 			}
 		}
@@ -133,7 +134,8 @@ func (e *Engine) addNeeded(ctx context.Context, w *neededTables, node, peer, aut
 		return err
 	}
 	theirs := sent.byTable()
-	if sent, err = e.sends(ctx, node, via.Publications); err != nil {
+	sent, err = e.sends(ctx, node, via.Publications)
+	if err != nil {
 		return err
 	}
 	ours := sent.byTable()

@@ -116,7 +116,8 @@ func (e *Engine) disable(ctx context.Context, s *postgres.Server, t nodeDialect,
 			return fence, err
 		}
 		var now Subscription
-		if now, halted, err = e.readHalted(ctx, s, sub.ID); err != nil || !halted && !now.Enabled {
+		now, halted, err = e.readHalted(ctx, s, sub.ID)
+		if err != nil || !halted && !now.Enabled {
 			return fence, err
 		}
 	}
@@ -283,7 +284,8 @@ func (e *Engine) awaitStop(ctx context.Context, s *postgres.Server, t nodeDialec
 		if err == nil && denied == nil && now.Stopped(t) {
 			var ended int
 			// Healer's role may not terminate a superuser's worker. One that is just starting ends by itself.
-			if err = s.JSON(ctx, &ended, t.EndConnecting(), int64(id)); postgres.Is(err, "42501") {
+			err = s.JSON(ctx, &ended, t.EndConnecting(), int64(id))
+			if postgres.Is(err, "42501") {
 				denied, err = err, nil
 			}
 		}

@@ -26,7 +26,8 @@ func (e *Engine) Glance(ctx context.Context, nodes ...string) topology.Observati
 			ctx, cancel := context.WithTimeout(ctx, observeLimit)
 			defer cancel()
 			var same bool
-			if o.Nodes[i], same = e.glance(ctx, name); !same {
+			o.Nodes[i], same = e.glance(ctx, name)
+			if !same {
 				o.Nodes[i] = e.Observe(ctx, name)
 			}
 		})
@@ -59,7 +60,8 @@ func (e *Engine) keepBaseline(t nodeDialect, n topology.NodeState, c catalog) {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.baselines[n.Name] = b; !works {
+	e.baselines[n.Name] = b
+	if !works {
 		delete(e.baselines, n.Name)
 	}
 }

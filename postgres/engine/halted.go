@@ -110,7 +110,8 @@ const countedWithin = time.Second
 // readHalted reads a subscription again, and whether PostgreSQL has disabled it.
 func (e *Engine) readHalted(ctx context.Context, s *postgres.Server, id uint32) (sub Subscription, halted bool, err error) {
 	for end := time.Now().Add(countedWithin); ; {
-		if sub, _, err = e.byID(ctx, s, id); err != nil {
+		sub, _, err = e.byID(ctx, s, id)
+		if err != nil {
 			return sub, false, err
 		}
 		halted = e.halted(s.Name(), sub)

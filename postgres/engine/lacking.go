@@ -121,7 +121,8 @@ func byRoot(ctx context.Context, subscriber *postgres.Server, all []lack) (out [
 	}
 	named := map[topology.TableName]bool{}
 	for i, t := range all {
-		if t.TableName = cmp.Or(roots[i], t.TableName); !named[t.TableName] {
+		t.TableName = cmp.Or(roots[i], t.TableName)
+		if !named[t.TableName] {
 			out, named[t.TableName] = append(out, t), true
 		}
 	}
@@ -205,7 +206,8 @@ func (c lackingColumn) definition(value string) string {
 	if value == "" {
 		return sql
 	}
-	if sql += " DEFAULT " + value; c.NotNull {
+	sql += " DEFAULT " + value
+	if c.NotNull {
 		sql += " NOT NULL"
 	}
 	return sql

@@ -164,7 +164,8 @@ func (e *Engine) Parted(ctx context.Context, obs topology.Observation, node stri
 			}
 			// Unless an older transaction is shared, the first missing one may be older than the examined range.
 			known = known && (got.All || has != 0 && has == earliest(has, first))
-			if lacks = earliest(lacks, first); sub.Provider == node {
+			lacks = earliest(lacks, first)
+			if sub.Provider == node {
 				tail = earliest(tail, first)
 			}
 		}

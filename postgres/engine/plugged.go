@@ -183,7 +183,8 @@ func (e *Engine) sets(ctx context.Context, source, target, lost string) ([]strin
 		return nil, err
 	}
 	// DDL in the gap may have renamed or dropped a table: the replay follows that.
-	if out = slices.DeleteFunc(out, func(t topology.Table) bool { return t.Missing }); len(out) > 0 {
+	out = slices.DeleteFunc(out, func(t topology.Table) bool { return t.Missing })
+	if len(out) > 0 {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "no_publication", Node: source,
 			Hint: "add the table to the same replication set on every node; what was written before that cannot be decoded",

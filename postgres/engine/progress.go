@@ -51,7 +51,8 @@ func (e *Engine) ProgressAll(ctx context.Context, node string) (map[string]topol
 		if provider == "" {
 			continue
 		}
-		if all[provider], err = t.progress(ctx, s, sub.Origin, true); err != nil {
+		all[provider], err = t.progress(ctx, s, sub.Origin, true)
+		if err != nil {
 			return nil, err
 		}
 		if t.Primed() {

@@ -60,7 +60,8 @@ func (e *Engine) shares(ctx context.Context, n topology.NodeState, sub topology.
 	if err != nil {
 		return "", err
 	}
-	if found, err = shared(ctx, survivor, sub, returned); err != nil {
+	found, err = shared(ctx, survivor, sub, returned)
+	if err != nil {
 		return "", err
 	}
 	e.mu.Lock()

@@ -104,7 +104,8 @@ func (e *Engine) Refresh(ctx context.Context, node, provider string) error {
 	}
 	defer postgres.Hangup(conn)
 	// It cannot run in a transaction. For the search path see postgres.DDL.
-	if err = conn.Exec(ctx, "SET search_path TO DEFAULT; SET statement_timeout = '5min'").Close(); err == nil {
+	err = conn.Exec(ctx, "SET search_path TO DEFAULT; SET statement_timeout = '5min'").Close()
+	if err == nil {
 		err = conn.Exec(ctx, "ALTER SUBSCRIPTION "+postgres.Ident(sub.Name)+" REFRESH PUBLICATION WITH (copy_data = false)").Close()
 	}
 	return postgres.Wrap(node, err)

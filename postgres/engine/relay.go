@@ -93,7 +93,8 @@ func (e *Engine) WhyNoRelay(ctx context.Context, provider, node, via string) (st
 		case sub.Unready > 0:
 			return fmt.Sprintf("subscription %s of %s is still copying tables", sub.Name, name), nil
 		}
-		if tables[i], err = e.Tables(ctx, name, topology.Subscription{ID: sub.ID}); err != nil {
+		tables[i], err = e.Tables(ctx, name, topology.Subscription{ID: sub.ID})
+		if err != nil {
 			return "", err
 		}
 	}

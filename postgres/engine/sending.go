@@ -72,7 +72,8 @@ func (e *Engine) Decoded(ctx context.Context, node string, read []string) (publi
 		return read, tables, err
 	}
 	lines, err := readPublished(ctx, s, []string{pubAll, pubInserts})
-	if publications = lines.names(); err == nil && (t.plugged() != nil || len(publications) == 0) {
+	publications = lines.names()
+	if err == nil && (t.plugged() != nil || len(publications) == 0) {
 		err = &topology.Fault{
 			Class: topology.Permanent, Code: "log_unread", Node: node, Hint: "run its agent, which makes the publication " + pubAll,
 			Err: errors.New("no publication of it can be decoded"),

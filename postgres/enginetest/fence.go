@@ -95,7 +95,8 @@ func dead(r rig) {
 	for i, agent := range []*engine.Engine{r.e, r.other, r.e, r.other} {
 		wg.Go(func() {
 			var err error
-			if fences[i], err = agent.Fence(ctx, "n1", sub, lostID()); err != nil {
+			fences[i], err = agent.Fence(ctx, "n1", sub, lostID())
+			if err != nil {
 				r.Error(err)
 			}
 		})

@@ -41,7 +41,8 @@ func fenceWithoutIdentity(r rig) {
 		r.Must(r.other.Name(ctx, "n1", fence, id))
 	}
 	named, _ := r.observed("n1").FenceOf("n3")
-	if id.StartedAt = 0; named.Identity != id || named.Mark == fence.Mark {
+	id.StartedAt = 0
+	if named.Identity != id || named.Mark == fence.Mark {
 		r.Errorf("fence %+v, want one of %+v", named, id)
 	}
 	r.Must(r.e.Unfence(ctx, "n1", named))

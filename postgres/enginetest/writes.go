@@ -49,7 +49,8 @@ func writes(r rig) {
 	for _, k := range log.Take(100, func(topology.TableName) bool { return false }).Keys {
 		keys = append(keys, k...)
 	}
-	if slices.Sort(keys); !slices.Equal(keys, []string{"500", "501"}) {
+	slices.Sort(keys)
+	if !slices.Equal(keys, []string{"500", "501"}) {
 		r.Errorf("n2 has written the rows %v, want the two that it wrote last", keys)
 	}
 	r.Must(log.Close(ctx))

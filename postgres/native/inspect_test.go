@@ -172,7 +172,8 @@ func TestInspectNamesTheBlocker(t *testing.T) {
 	}
 	_, err = stranger.Exec(ctx, "ROLLBACK")
 	try(t, err)
-	if _, err = e.Inspect(ctx, seen, "n3"); err != nil {
+	_, err = e.Inspect(ctx, seen, "n3")
+	if err != nil {
 		t.Errorf("the lock is gone: %v", err)
 	}
 }

@@ -156,7 +156,8 @@ func (s *site) incarnation(node string) string {
 		all = append(all, s.verdict(a, node).Incarnation)
 	}
 	slices.Sort(all)
-	if all = slices.Compact(all); len(all) != 1 {
+	all = slices.Compact(all)
+	if len(all) != 1 {
 		s.t.Fatalf("the agents name different incarnations of %s: %v", node, all)
 	}
 	return all[0]

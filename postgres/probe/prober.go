@@ -51,7 +51,8 @@ func New(dsn string) (*Prober, error) {
 	p, err := conninfo.Parse(dsn)
 	if err == nil {
 		var from *session.Source
-		if from, err = session.New(p); err == nil {
+		from, err = session.New(p)
+		if err == nil {
 			return &Prober{from: from}, nil
 		}
 	}
@@ -80,7 +81,8 @@ func (p *Prober) Connect(ctx context.Context, dial time.Duration, taken func()) 
 	s := &probing{of: p, conn: hijacked.Conn, wire: hijacked.Frontend}
 	s.wire.SetMaxBodyLen(maxMessage)
 	var pid uint32
-	if s.id, pid, err = s.identify(ctx); err != nil {
+	s.id, pid, err = s.identify(ctx)
+	if err != nil {
 		s.Close()
 		return nil, p.classify(err)
 	}

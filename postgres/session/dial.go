@@ -35,7 +35,8 @@ func dialAny(dial Dial, lookup Lookup) Dial {
 		defer cancel()
 		addrs := []string{host}
 		if _, err := netip.ParseAddr(host); err != nil {
-			if addrs, err = lookup(ctx, host); err != nil {
+			addrs, err = lookup(ctx, host)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -105,7 +105,8 @@ func TestSpockRemedies(t *testing.T) {
 	var found topology.Finding
 	pgtest.Eventually(t, time.Minute, "what n2 discarded is reported", func() error {
 		var ok bool
-		if found, ok = discarded(); !ok || found.Code != "transactions_discarded" {
+		found, ok = discarded()
+		if !ok || found.Code != "transactions_discarded" {
 			return errors.New("blocked by " + found.Code)
 		}
 		return nil

@@ -50,7 +50,8 @@ func newStandin(t *testing.T, major int) *standin {
 	s := &standin{T: t}
 	s.server, s.dsn = shared.Database(t)
 	var err error
-	if s.conn, err = pgx.Connect(t.Context(), s.dsn); err != nil {
+	s.conn, err = pgx.Connect(t.Context(), s.dsn)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.conn.Close(context.WithoutCancel(t.Context())) })

@@ -98,7 +98,8 @@ type session struct {
 }
 
 func (s *session) run(ctx context.Context) (err error) {
-	if s.conn, err = s.Member.Session(ctx); err != nil {
+	s.conn, err = s.Member.Session(ctx)
+	if err != nil {
 		return err
 	}
 	defer postgres.Hangup(s.conn)

@@ -73,7 +73,8 @@ func Run(ctx context.Context, o Options, taken func()) (rows int64, err error) {
 		}
 	}()
 	for i := range pairs {
-		if pairs[i], err = open(ctx, o, i); err != nil {
+		pairs[i], err = open(ctx, o, i)
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -129,10 +130,12 @@ func open(ctx context.Context, o Options, job int) (_ *pair, err error) {
 			p.hangup()
 		}
 	}()
-	if p.from, err = o.From.Session(ctx); err != nil {
+	p.from, err = o.From.Session(ctx)
+	if err != nil {
 		return nil, err
 	}
-	if p.to, err = o.To.Session(ctx); err != nil {
+	p.to, err = o.To.Session(ctx)
+	if err != nil {
 		return nil, err
 	}
 	err = run(ctx, p.from, sameText(p.from)+`; BEGIN TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY; SET TRANSACTION SNAPSHOT `+db.QuoteLiteral(o.Snapshot))
@@ -154,10 +157,12 @@ func writeAs(ctx context.Context, conn *pgconn.PgConn, origin string) error {
 // the copy, so that neither a trigger nor a reader of the log takes it for an application's change.
 func Empty(ctx context.Context, s *postgres.Server, tables []string) (err error) {
 	p := &pair{}
-	if p.to, err = s.Session(ctx); err != nil {
+	p.to, err = s.Session(ctx)
+	if err != nil {
 		return err
 	}
-	if err = writeAs(ctx, p.to, origin(s, 0)); err == nil {
+	err = writeAs(ctx, p.to, origin(s, 0))
+	if err == nil {
 		err = truncate(ctx, p.to, tables)
 	}
 	return errors.Join(postgres.Wrap(s.Name(), err), p.close(ctx, s, 0))

@@ -163,7 +163,8 @@ func write(t *testing.T, dir string, rows []sim.Row) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if text, err = sim.Insert(text, sim.Table(rows)); err != nil {
+		text, err = sim.Insert(text, sim.Table(rows))
+		if err != nil {
 			t.Fatal(fmt.Errorf("%s: %w", *doc, err))
 		}
 		files[*doc] = text

@@ -169,7 +169,8 @@ func (p *Port) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error)
 func (p *Port) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	p.thaw()
 	handshake := p.net.Distance.handshake()
-	if pass(min(handshake, timeout)); handshake > timeout {
+	pass(min(handshake, timeout))
+	if handshake > timeout {
 		return nil, os.ErrDeadlineExceeded
 	}
 	to, err := p.net.streamTarget(p, addr)

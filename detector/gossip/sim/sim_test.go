@@ -16,7 +16,8 @@ func try(t *testing.T, s sim.Setup) sim.Outcome {
 	var out sim.Outcome
 	synctest.Test(t, func(t *testing.T) {
 		var err error
-		if out, err = sim.Run(t.Context(), s); err != nil {
+		out, err = sim.Run(t.Context(), s)
+		if err != nil {
 			t.Errorf("%s, %d members, loss %v, seed %d: %v", s.System, s.Members, s.Loss, s.Seed, err)
 		}
 	})

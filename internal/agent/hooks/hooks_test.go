@@ -55,10 +55,12 @@ func beProgram(dir string, args []string) int {
 		return 3
 	}
 	c := call{Args: args, Env: os.Environ()}
-	if c.Event, err = events.Decode(in); err != nil {
+	c.Event, err = events.Decode(in)
+	if err != nil {
 		return 4
 	}
-	if c.Dir, err = os.Getwd(); err != nil {
+	c.Dir, err = os.Getwd()
+	if err != nil {
 		return 5
 	}
 	b, err := json.Marshal(c)

@@ -68,7 +68,8 @@ func (in *incident) observe(now time.Time, reasons []api.Reason) {
 	hold := func(what string) { holding[what] = cmp.Or(in.began[what], now) }
 	for _, r := range in.concerning() {
 		hold(causeOf(r))
-		if hold(string(api.Degraded)); r.State == api.Critical {
+		hold(string(api.Degraded))
+		if r.State == api.Critical {
 			hold(string(api.Critical))
 		}
 	}
@@ -131,12 +132,16 @@ func (in *incident) news(now time.Time, again bool) (n notice, some bool) {
 	for _, a := range alertsOf(in.lastSent) {
 		if len(a.Causes) == 0 {
 			ended = append(ended, a)
-		} else if open = append(open, a); again {
+			continue
+		}
+		open = append(open, a)
+		if again {
 			n.Raised = append(n.Raised, a)
 		}
 	}
 	if a, raised := in.nextAlert(now); raised {
-		if open, n.Raised = append(open, a), append(n.Raised, a); len(alertsOf(in.lastSent)) == 0 {
+		open, n.Raised = append(open, a), append(n.Raised, a)
+		if len(alertsOf(in.lastSent)) == 0 {
 			n.Since = a.Since
 		}
 	}

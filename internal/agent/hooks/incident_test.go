@@ -66,7 +66,8 @@ func TestEachCausePagesWhenEverTheSenderDies(t *testing.T) {
 			p := newPager(t)
 			for at, reasons := range story {
 				if at == dies {
-					if delete(p.agents, "n1"); restarted {
+					delete(p.agents, "n1")
+					if restarted {
 						p.start("n1")
 					}
 				}
@@ -121,7 +122,8 @@ func TestAlertsOfBothSidesOfAPartitionAreResolved(t *testing.T) {
 	p.start("n1")
 	p.live(time.Minute, question, lost)
 	p.cutOff, p.agents["n3"] = "", n3
-	if p.live(time.Minute); p.paged("no majority") != 1 || len(p.open) > 0 {
+	p.live(time.Minute)
+	if p.paged("no majority") != 1 || len(p.open) > 0 {
 		t.Errorf("pages %q, still open %v", p.pages, p.open)
 	}
 }

@@ -67,7 +67,8 @@ func reasonsOf(all []api.Status) (out []api.Reason) {
 func (k *hook) learn(self string, all []api.Status) (sender string) {
 	for _, s := range slices.Backward(all) {
 		if i := slices.IndexFunc(s.Hooks, func(other api.Hook) bool { return other.Name == k.Name }); i >= 0 {
-			if sender = s.Agent; sender != self {
+			sender = s.Agent
+			if sender != self {
 				k.incident.learn(s.Hooks[i].Told)
 			}
 		}

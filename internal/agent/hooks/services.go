@@ -75,7 +75,8 @@ func (s *service) send(ctx context.Context, n notice, now time.Time) error {
 	case s.Service == config.Slack:
 		to, messages = secret, []any{slackMessage(n, now)}
 	default:
-		if messages = []any{alerts(n, now)}; secret != "" {
+		messages = []any{alerts(n, now)}
+		if secret != "" {
 			header.Set("Authorization", "Bearer "+secret)
 		}
 	}
@@ -188,7 +189,8 @@ func alerts(n notice, now time.Time) (out []map[string]any) {
 	}
 	for _, a := range n.Ended {
 		ended := alert(a)
-		if ended["endsAt"] = now.UTC(); now.Before(a.Since) { // a.Since may come from another agent's clock
+		ended["endsAt"] = now.UTC()
+		if now.Before(a.Since) { // a.Since may come from another agent's clock
 			ended["endsAt"] = a.Since.UTC()
 		}
 		out = append(out, ended)

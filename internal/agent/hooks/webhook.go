@@ -116,7 +116,8 @@ func readSecrets(path string) ([][]byte, error) {
 		}
 		key := []byte(line)
 		if b64, found := strings.CutPrefix(line, "whsec_"); found {
-			if key, err = base64.StdEncoding.DecodeString(b64); err != nil {
+			key, err = base64.StdEncoding.DecodeString(b64)
+			if err != nil {
 				return nil, fmt.Errorf("%s: line %d is not base64 behind whsec_", path, i+1)
 			}
 		}

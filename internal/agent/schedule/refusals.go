@@ -75,7 +75,8 @@ func (t *Table) Refuse(p planner.Plan, refusal *planner.Refusal, now time.Time) 
 func (t *Table) RefuseQuietly(p planner.Plan, refusal *planner.Refusal, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.refuseNode(p, refusal, now); refusal == nil && p.Empty() {
+	t.refuseNode(p, refusal, now)
+	if refusal == nil && p.Empty() {
 		t.dropReported(p.Node)
 	}
 }
@@ -113,7 +114,8 @@ func (t *Table) RefuseRelays(refused map[planner.Direction]*planner.Refusal, now
 		r := t.relayRow(d)
 		r.refusal = Shown(planner.Plan{Node: d.Subscriber}, *refusal)
 		r.refusal.Plan = "" // relays cannot be approved
-		if r.notice.about(cause{reason: refusal.Reason}, now); !refusal.Wait && r.notice.publish() {
+		r.notice.about(cause{reason: refusal.Reason}, now)
+		if !refusal.Wait && r.notice.publish() {
 			publish = append(publish, d)
 		}
 	}

@@ -136,7 +136,8 @@ func (r *row) linkEnded(out executor.Outcome, fault *topology.Fault, now time.Ti
 	}
 	lasting := out.State == executor.Failed && !out.Replan
 	r.backOff(!lasting, now)
-	if r.stop = nil; lasting && fault != nil && fault.Err != nil {
+	r.stop = nil
+	if lasting && fault != nil && fault.Err != nil {
 		r.stop = &planner.Refusal{Reason: planner.Reason(fault.Code), Node: fault.Node, Why: fault.Err.Error(), Remedy: fault.Hint}
 	}
 }

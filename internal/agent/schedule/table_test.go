@@ -324,7 +324,8 @@ func TestRowsInDoubtAreShownByEveryAgent(t *testing.T) {
 		table.Follow(event(t, events.RecoveryFailed, plan, "n2", events.Failed{Plan: string(planner.Schema), Reason: "doubt", Error: rows}), "n3")
 		shows(rows)
 	}
-	if table.DecidedSchemas(nil, nil); len(table.Refusals()) > 0 {
+	table.DecidedSchemas(nil, nil)
+	if len(table.Refusals()) > 0 {
 		t.Errorf("still shown: %+v", table.Refusals())
 	}
 }
@@ -338,7 +339,8 @@ func TestSchemaChanging(t *testing.T) {
 			t.Errorf("a change that concerns rows (%t): %t", rows, got)
 		}
 	}
-	if table.Ended(plan, failure("refused", false), start); table.SchemaChanging() {
+	table.Ended(plan, failure("refused", false), start)
+	if table.SchemaChanging() {
 		t.Error("a plan that has stopped is under way")
 	}
 }

@@ -54,7 +54,8 @@ func FromEnviron(get func(string) string) (Settings, error) {
 		}
 		key, value, ok := strings.Cut(pair, "=")
 		value, err := url.PathUnescape(strings.TrimSpace(value))
-		if key = strings.TrimSpace(key); !ok || key == "" || err != nil {
+		key = strings.TrimSpace(key)
+		if !ok || key == "" || err != nil {
 			return Settings{}, fmt.Errorf("%s is not a list of key=value with commas between", envHeaders)
 		}
 		s.Headers.Add(key, value)

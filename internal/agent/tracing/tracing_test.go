@@ -50,7 +50,8 @@ func collector(t *testing.T, refuse int) (url string, next func() map[string]any
 		if err != nil || r.URL.Path != "/v1/traces" || r.Header.Get("Content-Type") != "application/json" || r.Header.Get("X-Key") != "a b" {
 			t.Errorf("request %s %v: %v", r.URL, r.Header, err)
 		}
-		if refuse--; refuse >= 0 {
+		refuse--
+		if refuse >= 0 {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}

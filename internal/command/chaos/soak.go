@@ -168,10 +168,12 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 	if f.stalls && (f.failovers || f.verify || f.plot != "" || d.Engine != "") {
 		errs = append(errs, errors.New("--stalls: it has faults of its own, for PostgreSQL's own replication: leave out --failovers, --plot, --verify and --engine"))
 	}
-	if d.HandsOff, d.Deploys = f.handsOff || f.deploys, f.deploys; d.HandsOff && (f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {
+	d.HandsOff, d.Deploys = f.handsOff || f.deploys, f.deploys
+	if d.HandsOff && (f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {
 		errs = append(errs, errors.New("--hands-off, --deploys: they have plots of their own, for PostgreSQL's own replication: leave out --stalls, --failovers, --plot, --verify and --engine"))
 	}
-	if d.Primary = f.primary; d.Primary && (d.HandsOff || f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {
+	d.Primary = f.primary
+	if d.Primary && (d.HandsOff || f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {
 		errs = append(errs, errors.New("--primary: it has plots of its own, for PostgreSQL's own replication: leave out --hands-off, --deploys, --stalls, --failovers, --plot, --verify and --engine"))
 	}
 	d.Overlaps = f.overlaps
@@ -186,12 +188,14 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 // keys adds the keys of the agents' file that go with --primary.
 func (f soakFlags) keys(d *scenario.Drawing) (errs []error) {
 	if f.writers != bothWriters {
-		if d.Writers = f.writers; !f.primary || f.writers != "all" && f.writers != "primary" {
+		d.Writers = f.writers
+		if !f.primary || f.writers != "all" && f.writers != "primary" {
 			errs = append(errs, fmt.Errorf("--writers %q: use all, primary or both, with --primary", f.writers))
 		}
 	}
 	if commit := config.Commit(f.commit); commit != config.CommitLocal {
-		if d.Commit = f.commit; !f.primary || commit != config.CommitQuorum {
+		d.Commit = f.commit
+		if !f.primary || commit != config.CommitQuorum {
 			errs = append(errs, fmt.Errorf("--commit %q: use local or quorum, with --primary", f.commit))
 		}
 	}
@@ -200,7 +204,8 @@ func (f soakFlags) keys(d *scenario.Drawing) (errs []error) {
 
 // unattended adds the long absences and long runs that go with --primary.
 func (f soakFlags) unattended(d *scenario.Drawing) (errs []error) {
-	if d.Absences, d.Lasting, d.Every = f.absences, f.lasting, f.every; (f.absences || f.lasting != 0) && !f.primary {
+	d.Absences, d.Lasting, d.Every = f.absences, f.lasting, f.every
+	if (f.absences || f.lasting != 0) && !f.primary {
 		errs = append(errs, errors.New("--absences, --lasting: add --primary"))
 	}
 	if f.lasting != 0 && (f.every < 30*time.Second || f.lasting < f.every || f.lasting > 12*time.Hour) {
@@ -225,7 +230,8 @@ func showDraws(w io.Writer, d scenario.Drawing, f soakFlags) error {
 // options are the options of a soak.
 func (f soakFlags) options(cmd *cobra.Command) (soak.Options, error) {
 	limits := soak.DefaultLimits()
-	if limits.Settle = f.settle; f.settle <= 0 {
+	limits.Settle = f.settle
+	if f.settle <= 0 {
 		return soak.Options{}, cli.Usage(cmd, fmt.Errorf("--settle %s: use a length above zero", f.settle))
 	}
 	program, err := f.program()

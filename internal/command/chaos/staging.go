@@ -38,7 +38,8 @@ func openStaging(c *config.Config, s *scenario.Scenario, out io.Writer) (_ *stag
 		}
 	}()
 	for _, n := range c.Nodes {
-		if g.servers[n.Name], err = postgres.Open(n.Name, n.DSN); err != nil {
+		g.servers[n.Name], err = postgres.Open(n.Name, n.DSN)
+		if err != nil {
 			return nil, err
 		}
 		g.nodes = append(g.nodes, n.Name)

@@ -25,7 +25,8 @@ func TestTheFileIsFound(t *testing.T) {
 	} {
 		var said strings.Builder
 		app := cli.App{Stdout: &said, Stderr: &said, DefaultConfig: c.installed, Environ: []string{c.env}}
-		if app.Run(t.Context(), strings.Fields("config check "+c.flags)); !strings.Contains(said.String(), c.want) {
+		app.Run(t.Context(), strings.Fields("config check "+c.flags))
+		if !strings.Contains(said.String(), c.want) {
 			t.Errorf("%+v: %s", c, &said)
 		}
 	}

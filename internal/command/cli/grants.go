@@ -47,7 +47,8 @@ With --role it needs no configuration file. docs/privileges.md explains each gra
 		// The first server needs its role before there is a file.
 		c, head := &config.Config{}, "To be run by a superuser in the database of each node"
 		if *file != "" || !cmd.Flags().Changed("role") {
-			if c, err = LoadConfig(cmd, *file, a.CheckDSN); err != nil {
+			c, err = LoadConfig(cmd, *file, a.CheckDSN)
+			if err != nil {
 				return err
 			}
 			head = fmt.Sprintf("Cluster %s: to be run by a superuser in the database of each of %s", c.Cluster, strings.Join(c.Names(), ", "))

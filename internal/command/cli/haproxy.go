@@ -46,14 +46,16 @@ closes the sessions of a node that fails the check. The output contains no secre
 		if err := checkHAProxyFlags(h, *servers); err != nil {
 			return Usage(cmd, err)
 		}
-		if h.InDNS = inDNS(*dns); h.InDNS == nil {
+		h.InDNS = inDNS(*dns)
+		if h.InDNS == nil {
 			return Usage(cmd, fmt.Errorf("--dns %s: use auto, all or none", quote(*dns)))
 		}
 		c, err := LoadConfig(cmd, *file, a.CheckDSN)
 		if err != nil {
 			return err
 		}
-		if h.Servers, err = serversOf(c, *servers); err != nil {
+		h.Servers, err = serversOf(c, *servers)
+		if err != nil {
 			return err
 		}
 		h.Cluster, h.TLS, h.CAFile = c.Cluster, c.API.TLS.On(), cmp.Or(h.CAFile, c.API.TLS.CAFile)
@@ -114,7 +116,8 @@ func serversOf(c *config.Config, given map[string]string) (out []haproxy.Server,
 		s := haproxy.Server{Name: n.Name, Postgres: given[n.Name], Agent: n.API}
 		if s.Postgres == "" {
 			var err error
-			if s.Postgres, err = addressIn(n.DSN); err != nil {
+			s.Postgres, err = addressIn(n.DSN)
+			if err != nil {
 				return nil, &hinted{
 					code: exitError, err: fmt.Errorf("the dsn of %s: %w", n.Name, err),
 					hint: "give the address that leads to the node's writable server: --server " + n.Name + "=HOST:PORT",

@@ -124,7 +124,8 @@ func (a App) recoveries(cmd *cobra.Command, f recoveryFlags, id string, table fu
 	ctx, cancel := context.WithTimeout(cmd.Context(), *f.limit)
 	defer cancel()
 	if id == lastRecovery {
-		if id, err = last(ctx, client, slices.Clone(agents)); err != nil {
+		id, err = last(ctx, client, slices.Clone(agents))
+		if err != nil {
 			return err
 		}
 	}
@@ -170,7 +171,8 @@ func askRuns(ctx context.Context, client *http.Client, agents []answer, id strin
 	for i := range agents {
 		wg.Go(func() {
 			var err error
-			if found[i], err = api.FetchRecoveries(ctx, client, agents[i].API, id); err != nil {
+			found[i], err = api.FetchRecoveries(ctx, client, agents[i].API, id)
+			if err != nil {
 				agents[i].Error = reason(err)
 			}
 		})

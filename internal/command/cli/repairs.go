@@ -79,7 +79,8 @@ func approveHere(ctx context.Context, client *http.Client, addr string, r api.St
 	if i < 0 {
 		return api.Controlled{}, repairs.NotHeld(r.Repair)
 	}
-	if _, err = os.ReadDir(known.DataDir); err == nil && !r.DryRun {
+	_, err = os.ReadDir(known.DataDir)
+	if err == nil && !r.DryRun {
 		err = repairs.ApproveAt(ctx, known.DataDir, r.Repair)
 	}
 	if err != nil {

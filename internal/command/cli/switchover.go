@@ -75,7 +75,8 @@ func (a App) switchover(cmd *cobra.Command, f steerFlags, ask api.SwitchoverRequ
 		own := f
 		own.agent = &ask.Node
 		var no *topology.Fault
-		if _, err = a.steerAgents(cmd, own, tell); !errors.As(answered, &no) || no.Code != notHere {
+		_, err = a.steerAgents(cmd, own, tell)
+		if !errors.As(answered, &no) || no.Code != notHere {
 			return got, err
 		}
 	}

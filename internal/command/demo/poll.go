@@ -73,7 +73,8 @@ func (p *poller) watch(ctx context.Context, s *localpg.Server) error {
 			for rows.Next() {
 				var sub, applied, head string
 				var enabled bool
-				if err = rows.Scan(&sub, &enabled, &applied, &head); err == nil {
+				err = rows.Scan(&sub, &enabled, &applied, &head)
+				if err == nil {
 					p.add(&u, s.Name(), sub, enabled, applied, head)
 				}
 			}

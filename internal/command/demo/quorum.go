@@ -29,7 +29,8 @@ func (r *run) withQuorum(steps []step) []step {
 }
 
 func (r *run) signUp(ctx context.Context) (_ string, err error) {
-	if r.signUps, err = r.work.SignUp(r.opts.Kill); err != nil {
+	r.signUps, err = r.work.SignUp(r.opts.Kill)
+	if err != nil {
 		return "", err
 	}
 	err = poll(ctx, func(context.Context) error {
@@ -70,7 +71,8 @@ func (r *run) count(ctx context.Context) (string, error) {
 		}
 		c.Present = min(c.Present, present)
 	}
-	if r.report.Commits = c; c.Present < c.Acknowledged {
+	r.report.Commits = c
+	if c.Present < c.Acknowledged {
 		return "", errors.New(c.String())
 	}
 	return c.String(), nil

@@ -34,7 +34,8 @@ func (r *run) startServers(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if r.cluster, err = localcluster.Start(ctx, opts, agents); err != nil {
+	r.cluster, err = localcluster.Start(ctx, opts, agents)
+	if err != nil {
 		return "", err
 	}
 	r.onEnd(func() { _ = r.cluster.Close() })

@@ -115,7 +115,8 @@ func (s *settings) check(environ []string) (conninfo.Params, error) {
 // clusterName makes a valid name of a cluster from a text.
 func clusterName(s string) string {
 	s = regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(s), "-")
-	if s = strings.Trim(s, "-"); len(s) > 32 {
+	s = strings.Trim(s, "-")
+	if len(s) > 32 {
 		s = strings.Trim(s[:32], "-")
 	}
 	return orElse(s, "cluster")
@@ -159,7 +160,8 @@ func (s *settings) run(cmd *cobra.Command, given conninfo.Params, check config.D
 // save writes the file, after the secrets that it names.
 func (s *settings) save(p *plan, text []byte, check config.DSNCheck) (err error) {
 	if s.secure {
-		if p.Secrets, err = cli.PlanHosts(s.out, text, check, false); err != nil {
+		p.Secrets, err = cli.PlanHosts(s.out, text, check, false)
+		if err != nil {
 			return err
 		}
 		if err := p.Secrets.Write(); err != nil {

@@ -49,7 +49,8 @@ type plan struct {
 
 // write says where clients write. The default is shown as a comment, so that a line that is added later can set the key.
 func (p *plan) write(w config.Writers) {
-	if p.Writers = w; w == config.WritersPrimary {
+	p.Writers = w
+	if w == config.WritersPrimary {
 		p.settings += "writers: primary      # the other nodes are read-only; all: clients write to any node (docs/configuration.md#writers)\n"
 		if p.Engine == string(config.EngineNative) {
 			p.settings += "roles: {follow: true} # the other nodes get the primary's roles, passwords and database settings (docs/roles.md)\n"

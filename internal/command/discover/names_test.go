@@ -46,7 +46,8 @@ func TestNames(t *testing.T) {
 		}
 		slices.Reverse(c.nodes)
 		back, _ := nameAll(c.nodes)
-		if slices.Reverse(back); !strings.HasPrefix(c.want, "n1") && !slices.Equal(back, names) {
+		slices.Reverse(back)
+		if !strings.HasPrefix(c.want, "n1") && !slices.Equal(back, names) {
 			t.Errorf("%s: %v, and the other way round %v", c.name, names, back)
 		}
 	}

@@ -35,7 +35,8 @@ func TestDoctorOfSpock(t *testing.T) {
 	look := func(want []string) (f found) {
 		t.Helper()
 		pgtest.Eventually(t, time.Minute, fmt.Sprintf("doctor finds %v", want), func() error {
-			if f = examined(t, mesh, 0); !slices.Equal(slices.Compact(f.codes()), want) {
+			f = examined(t, mesh, 0)
+			if !slices.Equal(slices.Compact(f.codes()), want) {
 				return errors.New(strings.Join(f.codes(), ", "))
 			}
 			return nil

@@ -107,7 +107,8 @@ func TestAddGrowsASingleServer(t *testing.T) {
 			t.Errorf("a standby of %s would lack a slot", n)
 		}
 	}
-	if l.ok(&d, add("n3", "n3")...); !d.Already || strings.Count(l.text(), "name:") != 3 || !strings.HasSuffix(l.text(), "# stays\n") {
+	l.ok(&d, add("n3", "n3")...)
+	if !d.Already || strings.Count(l.text(), "name:") != 3 || !strings.HasSuffix(l.text(), "# stays\n") {
 		t.Errorf("once more: %+v, with the file\n%s", d, l.text())
 	}
 	l.Exec("n3", "DROP SUBSCRIPTION healer_app_mesh_n1_n3_m")

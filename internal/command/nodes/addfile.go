@@ -26,7 +26,8 @@ type grownFile struct {
 
 // withNode reads the cluster's file, and adds the node unless it is there.
 func (c *common) withNode(cmd *cobra.Command, name, given string) (f grownFile, err error) {
-	if f.cfg, err = cli.LoadConfig(cmd, *c.file, c.check); err != nil {
+	f.cfg, err = cli.LoadConfig(cmd, *c.file, c.check)
+	if err != nil {
 		return f, err
 	}
 	old, known := f.cfg.Node(name)

@@ -129,7 +129,8 @@ func (c *common) drop(cmd *cobra.Command, o dropOptions, yes bool) error {
 			return err
 		}
 	}
-	if _, d.Event, err = m.carryOut(ctx, m.job(t, p, member.Choices{}, io.Discard), io.Discard); err != nil {
+	_, d.Event, err = m.carryOut(ctx, m.job(t, p, member.Choices{}, io.Discard), io.Discard)
+	if err != nil {
 		return err
 	}
 	return c.write(cmd.OutOrStdout(), d, d.write)

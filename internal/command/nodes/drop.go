@@ -44,7 +44,8 @@ type dropOptions struct {
 // planDrop makes the plan, with what is lost by it, or refuses.
 func (m *observed) planDrop(ctx context.Context, o dropOptions) (t planner.Trigger, p planner.Plan, err error) {
 	t = m.trigger(planner.Drop, o.node, planner.Request{Force: o.force, Slots: o.slots})
-	if t.Asked.Marks, err = member.Marks(ctx, m.Engine, m.seen, o.node); err != nil {
+	t.Asked.Marks, err = member.Marks(ctx, m.Engine, m.seen, o.node)
+	if err != nil {
 		return t, p, err
 	}
 	p, refusal, err := m.plan(ctx, t)

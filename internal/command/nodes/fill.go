@@ -79,7 +79,8 @@ func (m *observed) planFill(cmd *cobra.Command, kind planner.Kind, o *fillOption
 	if refusal != nil {
 		return job, found, member.Refused(refusal)
 	}
-	if job = m.job(t, p, member.Choices{CatchUp: o.catchUp, Fill: o.fill}, cmd.ErrOrStderr()); !p.Empty() {
+	job = m.job(t, p, member.Choices{CatchUp: o.catchUp, Fill: o.fill}, cmd.ErrOrStderr())
+	if !p.Empty() {
 		found, err = workflow.Inspect(cmd.Context(), m.Env(sourceName), job, false)
 	}
 	return job, found, err

@@ -42,10 +42,12 @@ func open(ctx context.Context, c *config.Config) (*observed, error) {
 	for _, s := range m.agents {
 		maps.Copy(known.Providers, s.Providers)
 	}
-	if m.Cluster, err = reach.Open(c, known); err != nil {
+	m.Cluster, err = reach.Open(c, known)
+	if err != nil {
 		return nil, err
 	}
-	if m.seen = m.Mesh.Observe(ctx); ctx.Err() != nil {
+	m.seen = m.Mesh.Observe(ctx)
+	if ctx.Err() != nil {
 		m.Close()
 		return nil, ctx.Err()
 	}

@@ -136,7 +136,8 @@ func (m *observed) confirmIdentity(cmd *cobra.Command, r *readmitted, o readmitO
 func (m *observed) reunite(cmd *cobra.Command, job workflow.Job, r *readmitted, o readmitOptions) error {
 	ctx := cmd.Context()
 	report, err := workflow.Inspect(ctx, m.Env(sourceName), job, o.dryRun)
-	if r.Reunited = reunitedOf(job.Plan, report); err != nil || o.dryRun {
+	r.Reunited = reunitedOf(job.Plan, report)
+	if err != nil || o.dryRun {
 		return err
 	}
 	if !o.yes {
@@ -145,7 +146,8 @@ func (m *observed) reunite(cmd *cobra.Command, job workflow.Job, r *readmitted, 
 		}
 	}
 	report, event, err := m.carryOut(ctx, job, cmd.ErrOrStderr())
-	if r.Reunited = reunitedOf(job.Plan, report); err != nil {
+	r.Reunited = reunitedOf(job.Plan, report)
+	if err != nil {
 		fmt.Fprint(cmd.ErrOrStderr(), r.Reunited.findings(r.Node))
 		return err
 	}
@@ -161,7 +163,8 @@ func (m *observed) planReadmit(ctx context.Context, t *planner.Trigger) (planner
 	if err != nil || !needed || !p.Empty() || refusal != nil && refusal.Reason != planner.IdentityUnknown {
 		return p, refusal, err
 	}
-	if t.Memory.Proof, err = (lineage.Mesh{Engine: m.Engine, Servers: m.Servers}).Prove(ctx, check, nil); err != nil {
+	t.Memory.Proof, err = (lineage.Mesh{Engine: m.Engine, Servers: m.Servers}).Prove(ctx, check, nil)
+	if err != nil {
 		return p, nil, err
 	}
 	return m.plan(ctx, *t)

@@ -69,7 +69,8 @@ func (c *common) rebuild(cmd *cobra.Command, o *fillOptions) error {
 			return err
 		}
 	}
-	if r, err = m.fill(cmd, job, found, !o.yes); err != nil {
+	r, err = m.fill(cmd, job, found, !o.yes)
+	if err != nil {
 		return err
 	}
 	return c.write(cmd.OutOrStdout(), r, r.write)

@@ -40,7 +40,8 @@ func (m *observed) carryOut(ctx context.Context, job workflow.Job, say io.Writer
 	out := workflow.Run(running, env, job)
 	m.endTurn()
 	end()
-	if err = failure(out.Outcome); out.Unclean != nil {
+	err = failure(out.Outcome)
+	if out.Unclean != nil {
 		err = errors.Join(err, out.Unclean)
 	}
 	if mute == nil {

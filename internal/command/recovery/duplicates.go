@@ -71,13 +71,15 @@ func tableNamed(name string) topology.TableName {
 func (m *cluster) planDuplicates(ctx context.Context, o linkOrder, all *linksHealed, obs topology.Observation, lost []string) (err error) {
 	at := slices.IndexFunc(all.Plans, func(d *ran) bool { return d.Kind == planner.Link })
 	if at >= 0 {
-		if all.Duplicates, err = m.foresee(ctx, o, all.Plans[at]); !o.dryRun {
+		all.Duplicates, err = m.foresee(ctx, o, all.Plans[at])
+		if !o.dryRun {
 			return nil // the run finds out for itself
 		}
 		return err
 	}
 	d := m.planMarked(o, obs, lost)
-	if all.Duplicates, err = m.foresee(ctx, o, d); err != nil {
+	all.Duplicates, err = m.foresee(ctx, o, d)
+	if err != nil {
 		return err
 	}
 	unasked := slices.ContainsFunc(obs.Duplicates(), func(d topology.Duplicate) bool { return d.State == topology.DuplicateOpen })

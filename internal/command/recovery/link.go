@@ -186,7 +186,8 @@ func (m *cluster) planLinks(ctx context.Context, o linkOrder) (*linksHealed, err
 		return nil, err
 	}
 	if o.showValues {
-		if all.Values, err = m.valuesOf(ctx, o, all); err != nil {
+		all.Values, err = m.valuesOf(ctx, o, all)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -60,9 +60,12 @@ func (l *lookout) ask(ctx context.Context, node string, p detector.Prober) {
 		var err error
 		if session == nil {
 			session, err = p.Connect(limited, answer, func() {})
-		} else if err = session.Ping(limited); err != nil {
-			session.Close()
-			session = nil
+		} else {
+			err = session.Ping(limited)
+			if err != nil {
+				session.Close()
+				session = nil
+			}
 		}
 		cancel()
 		if err == nil {

@@ -173,7 +173,8 @@ func (m *cluster) prepare(ctx context.Context, o order) (*ran, error) {
 	if refusal == nil && o.dryRun {
 		env := m.Env(sourceName)
 		env.Lost = func() []string { return t.Lost }
-		if d.Refusal, err = workflow.Rehearse(ctx, env, m.job(o, d)); err != nil {
+		d.Refusal, err = workflow.Rehearse(ctx, env, m.job(o, d))
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -244,7 +245,8 @@ func (m *cluster) carryOut(ctx context.Context, o order, d *ran, say io.Writer) 
 	if err != nil {
 		return err
 	}
-	if d.Outcome.Events = "published"; mute != nil {
+	d.Outcome.Events = "published"
+	if mute != nil {
 		d.Outcome.Events = "not published: " + mute.Error()
 	}
 	if out.Unclean != nil {

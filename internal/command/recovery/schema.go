@@ -120,7 +120,8 @@ func (m *cluster) planSchemas(ctx context.Context, o schemaOrder) (*schemasSynce
 	}
 	d := memory.Decide(q)
 	if m.Config.Schema.Triggers || len(d.Works)+len(d.Left) == 0 && !d.Unfinished {
-		if _, w.Flows, err = m.stoppedLinks(ctx); err != nil {
+		_, w.Flows, err = m.stoppedLinks(ctx)
+		if err != nil {
 			return nil, err
 		}
 		q = schemachange.Records{Finder: linkheal.NewFinder(m.Engine, m.Servers, slog.New(slog.DiscardHandler)), Servers: m.Servers}.Ask(ctx, w, q)
@@ -143,7 +144,8 @@ func (m *cluster) readSchemas(ctx context.Context, o schemaOrder, w planner.Worl
 	followers, sound := w.SchemaRoles()
 	q, memory = agreed.Question{Now: map[string]agreed.Reading{}, Sound: sound, Confirmed: true}, agreed.New()
 	if o.from == "" {
-		if memory, err = agreed.Open(agreed.File(o.dataDir)); err != nil || memory.Empty() {
+		memory, err = agreed.Open(agreed.File(o.dataDir))
+		if err != nil || memory.Empty() {
 			return nil, q, &topology.Fault{
 				Code: "schema_unknown", Err: errors.Join(fmt.Errorf("%s does not show on which schema the nodes have agreed", o.dataDir), err),
 				Hint: "give --data-dir the directory of an agent; or name the node that has the changes: healer schema sync --from NODE --dry-run",

@@ -105,12 +105,14 @@ yourself you must repeat its name with --yes.`),
 			}
 			d := done{Node: *node, Slot: *name, DryRun: *dry, From: slot.Confirmed, To: to}
 			if *at != "" {
-				if d, err = m.find(cmd.Context(), d, when); err != nil {
+				d, err = m.find(cmd.Context(), d, when)
+				if err != nil {
 					return err
 				}
 			}
 			if !*dry {
-				if d.To, err = m.Engine.AdvanceSlot(cmd.Context(), *node, *name, d.To); err != nil {
+				d.To, err = m.Engine.AdvanceSlot(cmd.Context(), *node, *name, d.To)
+				if err != nil {
 					return err
 				}
 			}

@@ -21,7 +21,8 @@ func (m *cluster) job(o order, d *ran) workflow.Job {
 
 // runJob runs a plan with a directory for the keys of large gaps, and records the result in d.
 func (d *ran) runJob(ctx context.Context, env workflow.Env, job workflow.Job) (out workflow.Outcome, err error) {
-	if env.SpillDir, err = os.MkdirTemp("", sourceName+"-"); err != nil {
+	env.SpillDir, err = os.MkdirTemp("", sourceName+"-")
+	if err != nil {
 		return out, err
 	}
 	out = workflow.Run(ctx, env, job)

@@ -69,7 +69,8 @@ func printable(s string) string {
 func pairs(names []string, values []*saved.Text) string {
 	parts := make([]string, len(values))
 	for i, v := range values {
-		if parts[i] = "NULL"; v != nil {
+		parts[i] = "NULL"
+		if v != nil {
 			parts[i] = printable(string(*v))
 		}
 		if i < len(names) {

@@ -60,16 +60,19 @@ type chosen struct {
 }
 
 func (f *flags) choose(cmd *cobra.Command, id, table string) (c chosen, err error) {
-	if c.cfg, err = cli.LoadConfig(cmd, *f.file, f.check); err != nil {
+	c.cfg, err = cli.LoadConfig(cmd, *f.file, f.check)
+	if err != nil {
 		return c, err
 	}
-	if c.file, err = f.find(cmd.Context(), c.cfg, id); err != nil {
+	c.file, err = f.find(cmd.Context(), c.cfg, id)
+	if err != nil {
 		return c, err
 	}
 	if c.file.Cluster != c.cfg.Cluster {
 		return c, cli.Usage(cmd, fmt.Errorf("repair %s is of cluster %s, not %s: give --config that cluster's file", id, c.file.Cluster, c.cfg.Cluster))
 	}
-	if c.tables, err = tablesOf(c.file, table); err != nil {
+	c.tables, err = tablesOf(c.file, table)
+	if err != nil {
 		return c, cli.Usage(cmd, err)
 	}
 	return c, nil

@@ -69,12 +69,14 @@ func (c chosen) show(limit uint) (s shown, err error) {
 			if dropped.IsDefinition(v) {
 				v.Columns, v.Values = nil, nil // undo --dry-run shows it as SQL
 			}
-			if t.Rows = append(t.Rows, shownRow{v.KeyColumns, v.Columns, saved.VersionOf(v)}); uint(len(t.Rows)) == limit {
+			t.Rows = append(t.Rows, shownRow{v.KeyColumns, v.Columns, saved.VersionOf(v)})
+			if uint(len(t.Rows)) == limit {
 				return errEnough
 			}
 			return nil
 		})
-		if s.Tables = append(s.Tables, t); !errors.Is(failed, errEnough) {
+		s.Tables = append(s.Tables, t)
+		if !errors.Is(failed, errEnough) {
 			err = errors.Join(err, failed)
 		}
 	}

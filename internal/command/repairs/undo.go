@@ -54,7 +54,8 @@ not be restored, 64 on wrong usage.`),
 		if err != nil {
 			return err
 		}
-		if c, err = c.because(strings.ToLower(*reason)); err != nil {
+		c, err = c.because(strings.ToLower(*reason))
+		if err != nil {
 			return err
 		}
 		c, drops := c.withoutDrops()
@@ -76,7 +77,8 @@ not be restored, 64 on wrong usage.`),
 
 // because narrows the choice to the versions that were saved for a reason, unless that is empty.
 func (c chosen) because(reason string) (chosen, error) {
-	if c.reason = reason; reason == "" {
+	c.reason = reason
+	if reason == "" {
 		return c, nil
 	}
 	reasons, all := map[string]bool{}, c.tables
@@ -146,7 +148,8 @@ func (c chosen) undo(ctx context.Context, r *verify.Restorer, dryRun bool) (u un
 	for _, name := range c.tables {
 		t := undoneTable{Table: name.String(), Skipped: []skipped{}}
 		aside, failures[name] = c.undoTable(name, &t, aside, restore)
-		if u.Tables = append(u.Tables, t); ctx.Err() != nil {
+		u.Tables = append(u.Tables, t)
+		if ctx.Err() != nil {
 			break
 		}
 	}
@@ -162,7 +165,8 @@ func (c chosen) undo(ctx context.Context, r *verify.Restorer, dryRun bool) (u un
 	}
 	for i, name := range c.tables[:len(u.Tables)] {
 		t, failed := &u.Tables[i], failures[name]
-		if t.count(again[name]); failed == nil && t.refused > 0 {
+		t.count(again[name])
+		if failed == nil && t.refused > 0 {
 			failed = fmt.Errorf("%d rows could not be restored: remove the cause, and run it again", t.refused)
 		}
 		if failed != nil {
@@ -179,7 +183,8 @@ const mostAside = 1_000_000
 // undoTable restores a table in batches, and adds to aside the versions of the rows that a constraint refuses.
 func (c chosen) undoTable(name topology.TableName, t *undoneTable, aside []gate.Saved, restore func([]gate.Saved) ([]bykey.Undone, error)) ([]gate.Saved, error) {
 	err := c.file.ByRow(name, func(versions []gate.Saved) error {
-		if versions = slices.DeleteFunc(versions, c.otherReason); len(versions) == 0 {
+		versions = slices.DeleteFunc(versions, c.otherReason)
+		if len(versions) == 0 {
 			return nil
 		}
 		rows, err := restore(versions)

@@ -75,7 +75,8 @@ func columnOf(rows []found, name string) Column {
 		}
 	}
 	c, from := Column{Name: name, Values: make([]*string, len(rows))}, 0
-	if c.Shortened = slices.ContainsFunc(texts, func(v []byte) bool { return len(v) > shownBytes }); c.Shortened {
+	c.Shortened = slices.ContainsFunc(texts, func(v []byte) bool { return len(v) > shownBytes })
+	if c.Shortened {
 		from = max(0, firstDifference(texts)-contextBytes)
 	}
 	for i, f := range rows {

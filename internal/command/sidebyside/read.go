@@ -104,7 +104,8 @@ func (r reader) read(ctx context.Context, at place, keyColumns []string, keys []
 		return err
 	}
 	if r.tables[at] == nil {
-		if r.tables[at], err = schema.ReadTable(ctx, conn, at.table); err != nil {
+		r.tables[at], err = schema.ReadTable(ctx, conn, at.table)
+		if err != nil {
 			return err
 		}
 	}

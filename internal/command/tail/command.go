@@ -114,7 +114,8 @@ func (s *settings) check(c *config.Config, now time.Time) (events.Filter, error)
 		from = "all"
 	}
 	var err error
-	if f.From, err = events.ParseFrom(from, now); err != nil {
+	f.From, err = events.ParseFrom(from, now)
+	if err != nil {
 		return f, fmt.Errorf("--from %w", err)
 	}
 	return f, nil

@@ -59,7 +59,8 @@ func (p *printer) print(e events.Event) error {
 	if err := p.show(e); err != nil {
 		return err
 	}
-	if p.left--; p.left == 0 {
+	p.left--
+	if p.left == 0 {
 		return errEnough
 	}
 	return nil

@@ -22,7 +22,8 @@ func (m *observed) planJournal(ctx context.Context, w *work) error {
 		if err != nil {
 			return err
 		}
-		if published = published || len(state.Publications) > 0; state.Installed() {
+		published = published || len(state.Publications) > 0
+		if state.Installed() {
 			found = append(found, thing{Node: n.Name, Kind: kindSchema, Name: schema.JournalSchema, Why: "with its event triggers: migrations change only one node"})
 		}
 	}

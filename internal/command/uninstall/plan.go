@@ -160,7 +160,8 @@ func (m *observed) blocks(ctx context.Context, n topology.NodeState) (found []th
 // things are Healer's objects on a node. A slot that a subscription reads from belongs to the mesh,
 // whoever has made it.
 func (m *observed) things(ctx context.Context, n topology.NodeState) (found, left []thing, err error) {
-	if found, err = m.blocks(ctx, n); err != nil {
+	found, err = m.blocks(ctx, n)
+	if err != nil {
 		return nil, nil, err
 	}
 	for _, s := range n.Slots {

@@ -267,7 +267,8 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 	report := new(rowsync.Report)
 	switch {
 	case s.origin != "":
-		if report, err = m.carryRows(ctx, s.origin, tables, o); report == nil {
+		report, err = m.carryRows(ctx, s.origin, tables, o)
+		if report == nil {
 			return nil, errOf(ctx, err)
 		}
 	case o.Repair:
@@ -293,7 +294,8 @@ func (s *settings) document(m *comparison, report rowsync.Report, err error) *do
 	if s.dryRun && s.Source == "" && crossed(report) {
 		doc.Notes = append(doc.Notes, "a dry run does not look at unique indexes: of two rows with one value, a repair keeps the later one and saves the other")
 	}
-	if doc.Saved = m.repair.Saved(); doc.Saved != nil {
+	doc.Saved = m.repair.Saved()
+	if doc.Saved != nil {
 		doc.Notes = append(doc.Notes, doc.Saved.Note())
 	}
 	if err != nil {

@@ -53,7 +53,8 @@ func open(ctx context.Context, c *config.Config, nodes []string, barrierLimit ti
 
 // observe refuses nodes that cannot be read, or of which two do not replicate.
 func (m *comparison) observe(ctx context.Context, nodes []string) (err error) {
-	if m.group, err = m.Mesh.Among(ctx, nodes...); err == nil {
+	m.group, err = m.Mesh.Among(ctx, nodes...)
+	if err == nil {
 		return m.group.Unlinked()
 	}
 	var live []string

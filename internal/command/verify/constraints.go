@@ -56,7 +56,8 @@ func (s *settings) beginAudit(ctx context.Context, m *comparison, tables []rowsy
 	}
 	a.reading.Go(func() {
 		a.each(func(node string, n *nodeAudit) (err error) {
-			if n.conn, err = m.group.Session(ctx, node); err == nil {
+			n.conn, err = m.group.Session(ctx, node)
+			if err == nil {
 				n.constraints, err = integrity.ReadConstraints(ctx, n.conn, names)
 			}
 			return err
@@ -115,10 +116,12 @@ func (a audit) scan(ctx context.Context, n *nodeAudit, c *integrity.Constraint) 
 	most := a.settings.MaxDifferences + 1
 	for page := int64(0); ; {
 		found, next, err := c.Scan(ctx, n.conn, page, most-len(n.suspects[c]))
-		if found = slices.DeleteFunc(found, c.Awaiting(a.group.Seen.Duplicates())); len(found) > 0 {
+		found = slices.DeleteFunc(found, c.Awaiting(a.group.Seen.Duplicates()))
+		if len(found) > 0 {
 			n.suspects[c] = append(n.suspects[c], found...)
 		}
-		if page = next; err != nil || page == 0 || len(n.suspects[c]) == most {
+		page = next
+		if err != nil || page == 0 || len(n.suspects[c]) == most {
 			return err
 		}
 		if err := postgres.Pause(ctx, a.settings.Pause); err != nil {

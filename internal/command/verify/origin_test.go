@@ -189,7 +189,8 @@ func TestRowsWithoutTimestampsAreNotRepaired(t *testing.T) {
 		t.Fatalf("dry run: exit code %d, %s\n%s", code, got, said)
 	}
 	before := r.Text("n2", accounts)
-	if code, _, said = r.run("--repair", "--origin", "n1"); code == 0 || !strings.Contains(said, "no commit timestamps") || !strings.Contains(said, "healer node rebuild n3") {
+	code, _, said = r.run("--repair", "--origin", "n1")
+	if code == 0 || !strings.Contains(said, "no commit timestamps") || !strings.Contains(said, "healer node rebuild n3") {
 		t.Fatalf("exit code %d\n%s", code, said)
 	}
 	if r.Text("n2", accounts) != before {

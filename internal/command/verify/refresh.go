@@ -54,7 +54,8 @@ func (s *settings) refreshLinks(cmd *cobra.Command, m *comparison, o rowsync.Opt
 	if err != nil {
 		return nil, err
 	}
-	if missed = append(missed, colliding...); len(missed) == 0 {
+	missed = append(missed, colliding...)
+	if len(missed) == 0 {
 		return s.nothingToRefresh(cmd, m, o.Cluster), nil
 	}
 	report, err := subtables.Refresh{Engine: m.Engine, Group: m.group, Missed: missed}.Run(ctx, rowsync.Mode{Permit: m.repair, Options: o})

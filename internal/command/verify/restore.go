@@ -97,10 +97,12 @@ func (r *Restorer) Restore(ctx context.Context, versions []gate.Saved, dryRun bo
 			n++
 		}
 		var err error
-		if peers, err = r.withTable(ctx, peers, table); err == nil && !dryRun {
+		peers, err = r.withTable(ctx, peers, table)
+		if err == nil && !dryRun {
 			err = m.markUnsent(ctx, rowsOf(rest[:n]))
 		}
-		if rest = rest[n:]; err != nil {
+		rest = rest[n:]
+		if err != nil {
 			return nil, err
 		}
 	}

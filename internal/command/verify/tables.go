@@ -26,7 +26,8 @@ func parsePatterns(text string) ([]pattern, error) {
 	}
 	out := make([]pattern, len(words))
 	for i, w := range words {
-		if out[i], err = parsePattern(w); err != nil {
+		out[i], err = parsePattern(w)
+		if err != nil {
 			return nil, err
 		}
 	}

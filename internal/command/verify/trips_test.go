@@ -40,7 +40,8 @@ func TestRoundTrips(t *testing.T) {
 			t.Fatalf("%v: %s", err, said)
 		}
 		got := trips.Sequential() - before
-		if t.Log(got, "round trips"); got > most {
+		t.Log(got, "round trips")
+		if got > most {
 			return fmt.Errorf("%d round trips, want %d at most", got, most)
 		}
 		return nil

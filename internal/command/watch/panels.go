@@ -86,7 +86,8 @@ func lifeColour(life string) color.Color {
 
 // age is a duration with at most two units.
 func age(d time.Duration) string {
-	switch d = max(0, d); {
+	d = max(0, d)
+	switch {
 	case d < time.Minute:
 		return fmt.Sprintf("%ds", int(d.Seconds()))
 	case d < time.Hour:

@@ -114,7 +114,8 @@ func (x *terminal) shows(words ...string) {
 		text := ansi.Strip(x.text())
 		for _, w := range words {
 			if !strings.Contains(text, w) {
-				if looks++; looks%redrawEvery == 0 {
+				looks++
+				if looks%redrawEvery == 0 {
 					x.resize(x.width, x.height^1)
 				}
 				return fmt.Errorf("no %q in %q", w, text)

@@ -201,7 +201,8 @@ func TestFrameFits(t *testing.T) {
 		for _, size := range [][2]int{{40, 10}, {59, 13}, {80, 24}, {99, 40}, {100, 24}, {200, 60}} {
 			m.Update(tea.WindowSizeMsg{Width: size[0], Height: size[1]})
 			for focus := range panelCount {
-				if m.focus = focus; focus > 0 && size[0] >= wide {
+				m.focus = focus
+				if focus > 0 && size[0] >= wide {
 					break // all panels are there
 				}
 				frame := m.frame()
@@ -290,7 +291,8 @@ func TestStrangeData(t *testing.T) {
 			m.with(h)
 		}
 	}
-	if m.frame(); len(m.events) != keptEvents {
+	m.frame()
+	if len(m.events) != keptEvents {
 		t.Errorf("%d events are kept", len(m.events))
 	}
 }

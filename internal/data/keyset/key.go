@@ -49,7 +49,8 @@ func Permutation(want, have []string) []int {
 	}
 	order := make([]int, len(want))
 	for i, w := range want {
-		if order[i] = slices.Index(have, w); order[i] < 0 {
+		order[i] = slices.Index(have, w)
+		if order[i] < 0 {
 			return nil
 		}
 	}

@@ -252,7 +252,8 @@ func (d *spillReader) stamp() Stamp {
 // Each calls yield once for every key of the table. Spilled keys are read one hash partition at a time, so that only one
 // partition is in memory, in addition to the keys that were not spilled.
 func (t *Touched) Each(tab *Table, yield func(id string, e *Row) error) error {
-	if t.drainLogs(); t.Err != nil {
+	t.drainLogs()
+	if t.Err != nil {
 		return t.Err
 	}
 	if tab.spilled == "" {

@@ -271,7 +271,8 @@ func (t *Touched) mergeTable(name topology.TableName, of *Touched, from *Table) 
 		order[i] = i
 	}
 	if have := t.Tables[name]; have != nil {
-		if order = Permutation(have.Columns, from.Columns); order == nil {
+		order = Permutation(have.Columns, from.Columns)
+		if order == nil {
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "key_differs",
 				Err: fmt.Errorf("table %s has the key %q on one survivor and %q on another",

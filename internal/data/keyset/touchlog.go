@@ -29,7 +29,8 @@ func (t *Touched) Note(tab *Table, id []byte, source string, inserted, deleted b
 	b = binary.AppendUvarint(append(b, 1), s.number(source))
 	tab.log = s.stamp(b, by)
 	tab.logged++
-	if s.logged += len(tab.log) - before; s.logged > s.limit/logPart {
+	s.logged += len(tab.log) - before
+	if s.logged > s.limit/logPart {
 		t.Err = t.flush()
 	}
 }
@@ -61,7 +62,8 @@ func (t *Touched) drainLogs() {
 	for _, tab := range t.Tables {
 		log := tab.log
 		tab.log, tab.logged = nil, 0
-		if t.Err = t.replayLog(tab, log); t.Err != nil {
+		t.Err = t.replayLog(tab, log)
+		if t.Err != nil {
 			return
 		}
 	}

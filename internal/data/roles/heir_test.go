@@ -104,7 +104,8 @@ func TestLaterRolesAreNotOverwritten(t *testing.T) {
 	l := staleLab(t)
 	led, _, err := l.roles.Lead(t.Context(), "n3", 2, roles.State{})
 	l.Must(err)
-	if _, err = l.roles.Follow(t.Context(), "n2", led); err == nil {
+	_, err = l.roles.Follow(t.Context(), "n2", led)
+	if err == nil {
 		t.Fatal("n2 has followed a stale primary")
 	}
 	l.alike("n1", "n2")

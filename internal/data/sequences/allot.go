@@ -68,7 +68,8 @@ func (f family) freeClass() (series, bool) {
 		taken[s.class(p.next)] = true
 	}
 	for s.start = f.furthest(); uint64(len(taken)) < s.step && s.start < s.last; {
-		if s.start++; !taken[s.class(s.start)] {
+		s.start++
+		if !taken[s.class(s.start)] {
 			return s, true
 		}
 	}

@@ -322,7 +322,8 @@ func (h *handover) followLive(own *dial) (m move, unread int) {
 		switch theirs := g.all[own.TableName]; {
 		case theirs == nil:
 		case !g.fresh(theirs):
-			if unread++; !theirs.Readable {
+			unread++
+			if !theirs.Readable {
 				h.fail(own, "is set by a guess: role %s lacks a privilege: on %s: %s", theirs.Role, g.server.Name(), theirs.grant())
 			}
 		case g == h.primary && (own.Cycle || h.sole && theirs.wentBack):

@@ -143,7 +143,8 @@ func (p pair) succeed(writers string, live bool) {
 	f := sequences.NewFollower("n2", p.servers, writers == "primary")
 	must(p.T, f.Watch(p.Context(), "n1"))
 	for name, c := range all {
-		if p.run("n1", name, c.after); c.rows != "" && c.after != "" {
+		p.run("n1", name, c.after)
+		if c.rows != "" && c.after != "" {
 			p.run("n2", name, "INSERT INTO t SELECT "+c.rows)
 		}
 	}
@@ -174,13 +175,15 @@ func (p pair) rateAndRestart() {
 		p.Errorf("transactions %s to %s have written, although nothing has moved", first, second)
 	}
 	p.run("n1", "public", draw(2000))
-	if p.takeOver(f, false); p.next("public.s") <= 3000 {
+	p.takeOver(f, false)
+	if p.next("public.s") <= 3000 {
 		p.Error("the margin does not cover the rate")
 	}
 	p.run("n1", "public", "SELECT setval('calm', 90000)")
 	watch()
 	p.run("n1", "public", "SELECT nextval('calm')")
-	if p.takeOver(sequences.NewFollower("n2", p.servers, true), false); p.next("public.calm") <= 90001 {
+	p.takeOver(sequences.NewFollower("n2", p.servers, true), false)
+	if p.next("public.calm") <= 90001 {
 		p.Error("a new agent does not know what the last one has read")
 	}
 }
@@ -220,7 +223,8 @@ func (p pair) distant(server *localpg.Server) {
 	must(p.T, f.Watch(p.Context(), "n1"))
 	p.run("n1", "public", draw(7))
 	before := trips.Sequential()
-	if p.takeOver(f, true); trips.Sequential()-before != 1 || p.next("public.s") != 8 {
+	p.takeOver(f, true)
+	if trips.Sequential()-before != 1 || p.next("public.s") != 8 {
 		p.Errorf("%d round trips", trips.Sequential()-before)
 	}
 	way.Cut()
@@ -230,7 +234,8 @@ func (p pair) distant(server *localpg.Server) {
 	for range 10 {
 		p.takeOver(f, false)
 	}
-	if cancel(); <-ended == nil {
+	cancel()
+	if <-ended == nil {
 		p.Error("Watch has ended without an answer")
 	}
 }

@@ -116,7 +116,8 @@ func (g *gauge) read(ctx context.Context) error {
 
 func (g *gauge) question(full bool) *reading {
 	r := &reading{full: full, parts: make([][]int64, len(g.all)/perTransaction+1)}
-	if r.defined.Sign = g.sign; g.all == nil {
+	r.defined.Sign = g.sign
+	if g.all == nil {
 		r.parts = make([][]int64, firstParts)
 	}
 	return r
@@ -141,7 +142,8 @@ func (g *gauge) take(r *reading) {
 	if r.defined.Sign != g.sign {
 		g.define(r.defined.Sign, r.defined.All)
 	}
-	if g.at, g.cost = r.at, r.cost; r.full {
+	g.at, g.cost = r.at, r.cost
+	if r.full {
 		g.fullAt = r.at
 	}
 	g.note(r.parts)
@@ -154,7 +156,8 @@ func (g *gauge) define(sign string, all []*dial) {
 	g.sign, g.all, g.fullAt = sign, make(map[topology.TableName]*dial, len(all)), time.Time{}
 	for _, d := range all {
 		old := was[d.TableName]
-		if d.firstStart = d.Start; old != nil {
+		d.firstStart = d.Start
+		if old != nil {
 			d.firstStart = old.firstStart
 		}
 		if old != nil && (old.Increment < 0) == (d.Increment < 0) {

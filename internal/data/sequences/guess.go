@@ -62,7 +62,8 @@ func (h *handover) guessAt(m move, unread int) *guess {
 	case seen == nil || seen.readAt.IsZero():
 		// Only an indexed column could show that the sequence was idle. Without one, add the full margin if the sequence may have
 		// been used. That includes one that was missing when the primary was last read, because it was created since.
-		if g.blind = true; len(g.keys.holders) == 0 && (own.Called || !h.sole || h.primary != nil) {
+		g.blind = true
+		if len(g.keys.holders) == 0 && (own.Called || !h.sole || h.primary != nil) {
 			g.steps += margin
 		}
 	case keepsApart(own, seen):
@@ -74,7 +75,8 @@ func (h *handover) guessAt(m move, unread int) *guess {
 		age := time.Since(seen.readAt)
 		// Count from the primary's last known value even if this node's value is further: an earlier attempt may have applied
 		// this same guess, and its margin must not be added twice.
-		if g.from = g.to.series().next; len(h.live) == 0 && age < longestUnseen && !own.Cycle {
+		g.from = g.to.series().next
+		if len(h.live) == 0 && age < longestUnseen && !own.Cycle {
 			g.from = seen.series().next
 		}
 		g.steps += uint64(min(haste*seen.rate*(min(age, longestUnseen)+time.Second).Seconds(), math.MaxInt32))
@@ -143,11 +145,13 @@ func (g *guess) keysSQL() string {
 func (g *guess) lastUsed() (int64, bool) {
 	var used []int64
 	for _, v := range g.used {
-		if v = g.of.turn(v); v >= g.from {
+		v = g.of.turn(v)
+		if v >= g.from {
 			used = append(used, v)
 		}
 	}
-	if slices.Sort(used); len(used) < topKeys {
+	slices.Sort(used)
+	if len(used) < topKeys {
 		used = slices.Insert(used, 0, g.from)
 	}
 	step := g.of.series().step
@@ -178,7 +182,8 @@ func (h *handover) conclude(ctx context.Context, g *guess) move {
 		return g.around(min(steps, s.left(s.first)/10))
 	}
 	if most := s.left(from) / 10; steps > most {
-		if steps = most; s.nearlyUsedUp(from) {
+		steps = most
+		if s.nearlyUsedUp(from) {
 			h.note(g.of, "is nearly used up, and skips only %d numbers: one that a lost node has given may be given again", steps)
 		}
 	}
@@ -190,7 +195,8 @@ func (g *guess) endOfOwnRange(ctx context.Context, end int64) int64 {
 	ctx, cancel := context.WithTimeout(ctx, probeWithin)
 	defer cancel()
 	t := task{values: g.keys, own: g.to.series()}
-	if t.own.last = end; t.endAtFirstGap(ctx) != nil {
+	t.own.last = end
+	if t.endAtFirstGap(ctx) != nil {
 		return end
 	}
 	own, found, err := t.values.end(ctx, span{g.from, t.own.last})

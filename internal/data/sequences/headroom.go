@@ -22,7 +22,8 @@ func (t *task) nextFree(ctx context.Context) (int64, error) {
 	next, ok, err := t.beyondUsed(ctx)
 	if err == nil && !ok && cycles {
 		t.own.next = t.own.first // as nextval does
-		if next, ok, err = t.beyondUsed(ctx); !ok {
+		next, ok, err = t.beyondUsed(ctx)
+		if !ok {
 			next, ok = whole.next, true
 		}
 	}

@@ -89,7 +89,8 @@ func Protect(ctx context.Context, job Job) (Result, error) {
 	var first Result
 	if job.OneWriter {
 		var err error
-		if first, err = job.followPeers(ctx, margin); err != nil {
+		first, err = job.followPeers(ctx, margin)
+		if err != nil {
 			return first, err
 		}
 	}
@@ -195,7 +196,8 @@ func (r *run) one(ctx context.Context, q *sequence) (out Result) {
 	default:
 		next, err := r.target(ctx, &t)
 		if err == nil && next != q.Next {
-			if err = r.move(ctx, q, next); err == nil {
+			err = r.move(ctx, q, next)
+			if err == nil {
 				out.Set = []Set{{q.String(), next}}
 			}
 		}

@@ -25,7 +25,8 @@ func ReadShared(ctx context.Context, s *postgres.Server, name topology.TableName
 	out := Shared{places: PlacesFor(nodes)}
 	err := s.JSON(ctx, &out.q, `SELECT jsonb_build_object('start', seqstart, 'increment', seqincrement, 'min', seqmin, 'max', seqmax)
 		FROM pg_sequence WHERE seqrelid = $1::text::regclass`, schema.QuoteTable(name))
-	if out.q.TableName = name; err != nil {
+	out.q.TableName = name
+	if err != nil {
 		return out, err
 	}
 	return out, readPositions(ctx, s, []*sequence{&out.q})

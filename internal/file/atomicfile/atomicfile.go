@@ -30,10 +30,12 @@ func write(path string, content []byte, sync func(*os.File) error) error {
 	if err != nil {
 		return err
 	}
-	if _, err = tmp.Write(content); err == nil {
+	_, err = tmp.Write(content)
+	if err == nil {
 		err = sync(tmp)
 	}
-	if err = errors.Join(err, tmp.Close()); err == nil {
+	err = errors.Join(err, tmp.Close())
+	if err == nil {
 		err = os.Rename(tmp.Name(), path)
 	}
 	if err != nil {
@@ -82,7 +84,8 @@ func syncDir(dir string, sync func(*os.File) error) error {
 		return err
 	}
 	// Some shared file systems cannot sync a directory; PostgreSQL puts up with that too.
-	if err = sync(d); errors.Is(err, syscall.EINVAL) {
+	err = sync(d)
+	if errors.Is(err, syscall.EINVAL) {
 		err = nil
 	}
 	return errors.Join(err, d.Close())

@@ -109,7 +109,8 @@ func TestWritersAtOnceLeaveOneWholeContent(t *testing.T) {
 		writers.Go(func() {
 			err := Write(path, []byte(strings.Repeat(letter, size)))
 			got, readErr := os.ReadFile(path)
-			if err = errors.Join(err, readErr); err != nil || len(got) != size || strings.Count(string(got), string(got[:1])) != size {
+			err = errors.Join(err, readErr)
+			if err != nil || len(got) != size || strings.Count(string(got), string(got[:1])) != size {
 				t.Errorf("%d bytes, %v", len(got), err)
 			}
 		})

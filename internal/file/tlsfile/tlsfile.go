@@ -52,7 +52,8 @@ type stamp struct {
 // Open reads the files. An error names the file and the problem, and never shows its content.
 func Open(f Files) (*Source, error) {
 	s := &Source{files: f}
-	if s.look(); s.bad != nil {
+	s.look()
+	if s.bad != nil {
 		return nil, s.bad
 	}
 	return s, nil
@@ -67,7 +68,8 @@ func (s *Source) look() {
 	}
 	s.seen = seen
 	next, err := read(s.files)
-	if s.bad = err; err == nil {
+	s.bad = err
+	if err == nil {
 		s.now = next
 	}
 }

@@ -46,14 +46,16 @@ func meet(t *testing.T, server, client *tls.Config) (seen tls.ConnectionState, s
 		}
 		defer c.Close()
 		on := tls.Server(c, server)
-		if serverSays = on.HandshakeContext(t.Context()); serverSays == nil {
+		serverSays = on.HandshakeContext(t.Context())
+		if serverSays == nil {
 			seen = on.ConnectionState()
 			_, serverSays = on.Write([]byte("welcome"))
 			_ = on.CloseWrite()
 		}
 	}()
 	c, err := tls.Dial("tcp", ln.Addr().String(), client)
-	if clientSays = err; err == nil {
+	clientSays = err
+	if err == nil {
 		_, clientSays = io.ReadAll(c) // a refused certificate is reported only now
 		_ = c.Close()
 	}

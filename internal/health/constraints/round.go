@@ -42,7 +42,8 @@ func (w *Watch) round(ctx context.Context, g *mesh.Group) (err error) {
 	if len(r.lookups)+len(r.due) == 0 && (!active || len(w.breaches)+len(w.awaiting) == 0) {
 		return nil
 	}
-	if r.conn, err = w.o.Server.Session(ctx); err != nil {
+	r.conn, err = w.o.Server.Session(ctx)
+	if err != nil {
 		return err
 	}
 	defer postgres.Hangup(r.conn)
@@ -56,7 +57,8 @@ func (w *Watch) survey(ctx context.Context) error {
 		return err
 	}
 	changed, written := w.sweeps.count(stamps)
-	if w.used = w.used || written; changed {
+	w.used = w.used || written
+	if changed {
 		w.stale = time.Time{}
 	}
 	if len(stamps) == 0 {
@@ -143,7 +145,8 @@ func (r *round) run(ctx context.Context) error {
 			r.suspects[c] = rows
 		}
 	}
-	if r.awaiting = nil; len(r.lookups)+len(r.due) > 0 {
+	r.awaiting = nil
+	if len(r.lookups)+len(r.due) > 0 {
 		if err := r.search(ctx); err != nil {
 			for c := range r.suspects {
 				r.owe(c)
@@ -179,7 +182,8 @@ func (r *round) barrier(ctx context.Context) error {
 
 // take notes the result of a check. A sweep makes up for one that has failed.
 func (r *round) take(c *integrity.Constraint, found []integrity.Offender, err error) (ok bool) {
-	if r.note(c.OID, err); err != nil {
+	r.note(c.OID, err)
+	if err != nil {
 		r.owe(c)
 		r.stale = time.Time{} // it may have been altered
 	}
@@ -206,7 +210,8 @@ func (r *round) sweep(ctx context.Context) {
 		found, next, err := c.Scan(ctx, r.conn, s.page, mostRows+1)
 		s.served, r.sweeps.credit, r.due = began, r.sweeps.credit-time.Since(began), r.due[1:]
 		if r.take(c, found, err) {
-			if s.page = next; next > 0 {
+			s.page = next
+			if next > 0 {
 				r.due = append(r.due, c)
 			}
 		}
@@ -223,7 +228,8 @@ func (r *round) recheck(ctx context.Context) {
 		}
 		began, was := time.Now(), r.breaches[i]
 		rows, err := c.Still(ctx, r.conn, was.Rows)
-		if r.sweeps.credit -= time.Since(began); !r.take(c, nil, err) {
+		r.sweeps.credit -= time.Since(began)
+		if !r.take(c, nil, err) {
 			continue
 		}
 		r.breaches[i] = c.Breach(rows, mostRows)
@@ -292,7 +298,8 @@ func (r *round) add(c *integrity.Constraint, rows []integrity.Offender, more boo
 	was := r.breaches[i]
 	b := c.Breach(slices.Concat(was.Rows, rows), mostRows)
 	b.More = b.More || more || was.More && len(was.Rows) > 0
-	if r.breaches[i] = b; len(was.Rows) == 0 {
+	r.breaches[i] = b
+	if len(was.Rows) == 0 {
 		r.o.Log.Warn(b.Problem(), "such_as", b.Name(b.Rows[0]), "remedy", b.Remedy())
 	}
 }

@@ -67,7 +67,8 @@ type sweeps struct {
 func (s *sweeps) count(stamps map[string]stamp) (changed, written bool) {
 	now := make(map[string]*sweep, len(stamps))
 	for oid, stamp := range stamps {
-		if now[oid] = s.of[oid]; now[oid] == nil {
+		now[oid] = s.of[oid]
+		if now[oid] == nil {
 			now[oid], changed = &sweep{owed: true}, true
 		}
 		now[oid].now, written = stamp, written || now[oid].now != stamp

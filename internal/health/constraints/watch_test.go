@@ -163,7 +163,8 @@ func TestABreachEndsOnABusyTable(t *testing.T) {
 	}))
 	r.Exec("n1", `DELETE FROM orders WHERE id BETWEEN 101 AND 129`)
 	for said := ""; !strings.Contains(said, "(id)=(130)"); {
-		if said = r.says("["); said == "[]" {
+		said = r.says("[")
+		if said == "[]" {
 			t.Fatal("the finding has ended with an orphan left")
 		}
 	}

@@ -54,7 +54,8 @@ func (s *stretch) add(later stretch) {
 	for _, changes := range s.commits {
 		held += len(changes)
 	}
-	if s.cut = s.cut || later.cut || held >= mostChanges; held < mostChanges {
+	s.cut = s.cut || later.cut || held >= mostChanges
+	if held < mostChanges {
 		maps.Copy(s.commits, later.commits)
 	}
 }
@@ -136,7 +137,8 @@ func (w *Watch) readStretch(ctx context.Context, g *mesh.Group, from, to topolog
 	s.commits = map[int64][]change{}
 	names, read := namer{catalog: wal.NewCatalog(log.Stream, conn)}, 0
 	for c, err := range wal.NewReader(log.Stream).Changes(ctx) {
-		if s.cut = read == mostChanges; err != nil || s.cut || c.Tx.CommitLSN >= to {
+		s.cut = read == mostChanges
+		if err != nil || s.cut || c.Tx.CommitLSN >= to {
 			return s, err
 		}
 		if c.Tx.Origin != "" || c.Kind == wal.MsgBegin || c.Kind == wal.MsgCommit {
@@ -166,7 +168,8 @@ func (n *namer) of(ctx context.Context, c *wal.Change) (out []change, err error)
 	}
 	b, known := n.bindings.Of(c.Rel)
 	if !known {
-		if _, *b, err = n.catalog.Bind(ctx, c.Rel); err != nil {
+		_, *b, err = n.catalog.Bind(ctx, c.Rel)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -205,7 +208,8 @@ func (s stretch) dropAmong(ctx context.Context, conn *pgconn.PgConn, xids int64)
 	rows, err := db.WritesAt(ctx, conn, times, xids)
 	for _, r := range rows {
 		at, unread := strconv.ParseInt(string(r[0]), 10, 64)
-		if err = errors.Join(err, unread); unread == nil {
+		err = errors.Join(err, unread)
+		if unread == nil {
 			delete(s.commits, at)
 		}
 	}

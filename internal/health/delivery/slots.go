@@ -56,7 +56,8 @@ func (r *retry) due() bool { return !time.Now().Before(r.next) }
 
 // over counts an attempt, and reports whether it has succeeded or was the last.
 func (r *retry) over(err error) bool {
-	if r.failed++; err == nil || r.failed == attempts {
+	r.failed++
+	if err == nil || r.failed == attempts {
 		r.failed = 0
 	}
 	return r.failed == 0
@@ -64,7 +65,8 @@ func (r *retry) over(err error) bool {
 
 func (s *slot) take(now reader) {
 	same := now.PID == s.last.PID && now.PID != 0
-	if s.doubted = s.doubted || !same; !s.doubted {
+	s.doubted = s.doubted || !same
+	if !s.doubted {
 		s.sure = now.Confirmed
 	}
 	s.last = now
@@ -147,7 +149,8 @@ func (w *Watch) readPassed(ctx context.Context, g *mesh.Group, to string, s *slo
 	defer cancel()
 	began := time.Now()
 	lacking, err := w.unapplied(ctx, g, to, s.sure, s.last.Confirmed)
-	if s.reading.next = began.Add(share * time.Since(began)); err == nil {
+	s.reading.next = began.Add(share * time.Since(began))
+	if err == nil {
 		s.lacking.add(lacking)
 	}
 	if s.reading.over(err) {

@@ -44,7 +44,8 @@ func (w *Watch) lookAtTables(ctx context.Context) error {
 	now := time.Now()
 	for _, u := range unreceived {
 		for _, t := range u.Tables {
-			if held[t] = true; u.From == w.node {
+			held[t] = true
+			if u.From == w.node {
 				w.miss(t, u.To, "its subscription did not have the table", now)
 				w.missed(t).Since = now // another finding has said so up to now
 			}
@@ -68,7 +69,8 @@ func (w *Watch) readOffers(ctx context.Context, g, own *mesh.Group) error {
 	if err == nil && slices.ContainsFunc(offers, func(o subtables.Offer) bool { return len(o.Withheld) > 0 }) {
 		all, err = subtables.ReadOffers(ctx, g)
 	}
-	if w.reread = began.Add(min(share*time.Since(began), w.patience)); err != nil {
+	w.reread = began.Add(min(share*time.Since(began), w.patience))
+	if err != nil {
 		return err
 	}
 	w.catalogs = catalogs
@@ -98,7 +100,8 @@ func (w *Watch) takeOffer(o subtables.Offer, faulty []topology.TableName, now ti
 	var link Link
 	for _, name := range o.Withheld {
 		t, old := before[name]
-		if delete(before, name); !old {
+		delete(before, name)
+		if !old {
 			t = Withheld{Table: name, Inherited: !known}
 		}
 		if _, is := slices.BinarySearchFunc(faulty, name, topology.TableName.Compare); !is || t.Inherited {
@@ -131,7 +134,8 @@ func (w *Watch) withheldFindings(held map[topology.TableName]bool, now time.Time
 			if t.Faulty.IsZero() {
 				continue
 			}
-			if held[t.Table] = true; w.overdue(t.Faulty, now) {
+			held[t.Table] = true
+			if w.overdue(t.Faulty, now) {
 				tables = append(tables, t.Table)
 			}
 		}
@@ -153,7 +157,8 @@ func (w *Watch) readCopies(ctx context.Context, own *mesh.Group, held map[topolo
 		for _, c := range copies.Tables {
 			held[c.Table] = true
 		}
-		if tracks[link.To] = w.copies[link.To]; tracks[link.To] == nil {
+		tracks[link.To] = w.copies[link.To]
+		if tracks[link.To] == nil {
 			tracks[link.To] = &subtables.CopyProgress{}
 		}
 		now := time.Now()

@@ -203,7 +203,8 @@ func TestTableThatARecordedMigrationRebuildsIsNotMissed(t *testing.T) {
 	journaltest.Connect(r.Lab, "postgres", journal.Settings{Record: true}, false)
 	r.start()
 	r.Exec("n1", `ALTER TABLE a RENAME TO old; CREATE TABLE a (id bigint PRIMARY KEY); INSERT INTO a TABLE old; DROP TABLE old`)
-	if r.looked(); r.missed.Load() {
+	r.looked()
+	if r.missed.Load() {
 		t.Fatal("the table was noted for a comparison")
 	}
 	alter := "ALTER PUBLICATION " + r.publication
@@ -320,7 +321,8 @@ func TestFailingCopyIsNamedAndEnded(t *testing.T) {
 	report, err := subtables.Refresh{Engine: r.engine, Group: g, Missed: colliding}.Run(t.Context(), rowsync.Mode{
 		Permit: r.gate.Begin(repairs.Purpose{Work: permit.Verify}), Options: rowsync.Options{Repair: true, Barrier: g.Barrier},
 	})
-	if r.Must(err); report.Repaired != 1 {
+	r.Must(err)
+	if report.Repaired != 1 {
 		t.Errorf("the refresh reports %+v", report)
 	}
 	r.says("[]")

@@ -123,7 +123,8 @@ func TestStandstills(t *testing.T) {
 		want []string
 	}{
 		{"a large transaction of unpublished tables is decoded", func(s *scene, at int) {
-			if s.sender.Wait = ""; at%7 == 0 {
+			s.sender.Wait = ""
+			if at%7 == 0 {
 				s.sender.Wait = "reorderbufferread"
 			}
 		}, nil},
@@ -153,19 +154,22 @@ func TestStandstills(t *testing.T) {
 			s.applier = engine.Applier{PID: 50 + at/6, Open: true, Heard: fmt.Sprint(at)}
 		}, []string{"26 failing apply_error"}},
 		{"a reading that fails does not end a stop", func(s *scene, at int) {
-			if s.unread = at == 20; at >= 30 {
+			s.unread = at == 20
+			if at >= 30 {
 				s.deliver()
 			}
 		}, []string{"16 stalled walsender_hung", "30 restored"}},
 		{"the wait for the worker after a fix is no new cause", func(s *scene, at int) {
 			s.disconnect()
-			if s.refused = at < 18; at >= 23 {
+			s.refused = at < 18
+			if at >= 23 {
 				s.deliver()
 			}
 		}, []string{"16 failing login_refused", "23 restored"}},
 		{"a fix just before the link is overdue leaves no cause", func(s *scene, at int) {
 			s.disconnect()
-			if s.refused = at < 15; at >= 20 {
+			s.refused = at < 15
+			if at >= 20 {
 				s.deliver()
 			}
 		}, nil},

@@ -148,7 +148,8 @@ func (t *track) feel(b beat, now time.Time) {
 	s, was := t.still, t.still.last
 	b.due = t.due
 	s.last = b
-	if s.pulses++; s.pulses == 1 {
+	s.pulses++
+	if s.pulses == 1 {
 		return
 	}
 	if b.sender.PID != was.sender.PID && b.sender.PID != 0 || was.sender.PID == 0 && b.sender.Decoded > was.sender.Decoded {

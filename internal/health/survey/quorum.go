@@ -44,7 +44,8 @@ func (s Survey) readCommits(ctx context.Context, n topology.NodeState, obs topol
 	if err := server.JSON(ctx, into, commitsSQL, meshPublications(n.Name, obs)); err != nil {
 		return err
 	}
-	if into.Owned, err = access.StandbyNamesOwned(ctx, server.Server, quorum.Strangers(n, obs)); err != nil {
+	into.Owned, err = access.StandbyNamesOwned(ctx, server.Server, quorum.Strangers(n, obs))
+	if err != nil {
 		return err
 	}
 	value, err := server.SynchronousCommit(ctx)

@@ -72,37 +72,47 @@ type node struct {
 func (s Survey) readNode(ctx context.Context, n topology.NodeState, obs topology.Observation, into *node) (err error) {
 	limited, cancel := context.WithTimeout(ctx, readLimit)
 	defer cancel()
-	if err = s.Servers[n.Name].JSON(limited, &into.Server, serverSQL(n.Version), meshPublications(n.Name, obs)); err != nil {
+	err = s.Servers[n.Name].JSON(limited, &into.Server, serverSQL(n.Version), meshPublications(n.Name, obs))
+	if err != nil {
 		return err
 	}
-	if into.clock, err = readClock(limited, s.Servers[n.Name]); err != nil {
+	into.clock, err = readClock(limited, s.Servers[n.Name])
+	if err != nil {
 		return err
 	}
-	if into.collations, err = s.Collations(ctx, n); err != nil {
+	into.collations, err = s.Collations(ctx, n)
+	if err != nil {
 		return err
 	}
-	if into.ByColumn, err = s.listed(limited, n.Name, s.Config.ByColumn); err != nil {
+	into.ByColumn, err = s.listed(limited, n.Name, s.Config.ByColumn)
+	if err != nil {
 		return err
 	}
-	if into.Merge, err = s.listed(limited, n.Name, s.Config.Merge); err != nil {
+	into.Merge, err = s.listed(limited, n.Name, s.Config.Merge)
+	if err != nil {
 		return err
 	}
-	if err = s.readPrimaryNeeds(limited, n.Name, &into.Server); err != nil {
+	err = s.readPrimaryNeeds(limited, n.Name, &into.Server)
+	if err != nil {
 		return err
 	}
-	if err = s.readCommits(limited, n, obs, &into.Commits); err != nil {
+	err = s.readCommits(limited, n, obs, &into.Commits)
+	if err != nil {
 		return err
 	}
-	if err = s.readJournal(limited, n, obs, &into.Server); err != nil {
+	err = s.readJournal(limited, n, obs, &into.Server)
+	if err != nil {
 		return err
 	}
 	if _, blocked := n.Blocked(); blocked {
 		return nil
 	}
-	if err = s.readOwners(ctx, n, obs, &into.Server); err != nil {
+	err = s.readOwners(ctx, n, obs, &into.Server)
+	if err != nil {
 		return err
 	}
-	if err = s.readReadmitRights(ctx, n, &into.Server); err != nil {
+	err = s.readReadmitRights(ctx, n, &into.Server)
+	if err != nil {
 		return err
 	}
 	return s.readFailover(ctx, n.Name, &into.Server)
@@ -128,7 +138,8 @@ func (s Survey) readFailover(ctx context.Context, name string, into *health.Serv
 	ctx, cancel := context.WithTimeout(ctx, readLimit)
 	defer cancel()
 	own, _ := s.Config.Node(name)
-	if into.Hosts, err = readHosts(ctx, s.Servers[name], own.DSN); err != nil || !into.Standby && len(into.Hosts) == 0 {
+	into.Hosts, err = readHosts(ctx, s.Servers[name], own.DSN)
+	if err != nil || !into.Standby && len(into.Hosts) == 0 {
 		return err
 	}
 	tables, err := s.Engine.Received(ctx, name)

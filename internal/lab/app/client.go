@@ -70,7 +70,8 @@ func (c *client) transact(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	began, outcome := c.since(), history.Committed
-	if err = tx.Commit(ctx); err != nil {
+	err = tx.Commit(ctx)
+	if err != nil {
 		outcome = history.Unknown
 	}
 	for i := range writes {

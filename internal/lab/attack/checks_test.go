@@ -32,7 +32,8 @@ func (l *lab) committed(node string, g gap) []transaction {
 			at, mine = m.CommitTime, false
 		case *pglogrepl.OriginMessage:
 			lsn := topology.LSN(m.CommitLSN)
-			if mine = m.Name == origin && lsn > g.Floor; mine {
+			mine = m.Name == origin && lsn > g.Floor
+			if mine {
 				out = append(out, transaction{LSN: lsn.String(), Time: at})
 			}
 		case *pglogrepl.InsertMessage, *pglogrepl.UpdateMessage, *pglogrepl.DeleteMessage:

@@ -38,7 +38,8 @@ func program() string { return filepath.Join(programs, "healer") }
 
 // build builds the program for all tests.
 var build = sync.OnceValue(func() (err error) {
-	if programs, err = os.MkdirTemp("", "attack-"); err != nil {
+	programs, err = os.MkdirTemp("", "attack-")
+	if err != nil {
 		return err
 	}
 	return pgtest.Build(program(), "failpoints")
@@ -136,8 +137,9 @@ func (c *cluster) recovered() {
 			if err != nil {
 				return err
 			}
-			if at[n], err = localpg.Value[string](c.Context(), c.Mesh.Node(n), `select remote_lsn::text from pg_replication_origin_status
-				where external_id = (select 'pg_' || oid from pg_subscription where subname = '`+localpg.SubscriptionName(n, lost)+`')`); err != nil {
+			at[n], err = localpg.Value[string](c.Context(), c.Mesh.Node(n), `select remote_lsn::text from pg_replication_origin_status
+				where external_id = (select 'pg_' || oid from pg_subscription where subname = '`+localpg.SubscriptionName(n, lost)+`')`)
+			if err != nil {
 				return err
 			}
 		}

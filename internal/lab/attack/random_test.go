@@ -91,7 +91,8 @@ func (l *lab) writer(ctx context.Context, node string, class int, dice *rand.Ran
 		}
 		if conn == nil || conn.IsClosed() {
 			var err error
-			if conn, err = l.Mesh.Node(node).Connect(context.WithoutCancel(ctx)); err != nil {
+			conn, err = l.Mesh.Node(node).Connect(context.WithoutCancel(ctx))
+			if err != nil {
 				continue // it was killed and will be restarted
 			}
 		}

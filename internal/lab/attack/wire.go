@@ -154,7 +154,8 @@ func (c *counter) count(b []byte, limit int) (n int) {
 		}
 		if c.left == 0 {
 			c.bare = false
-			if c.messages++; c.messages == limit {
+			c.messages++
+			if c.messages == limit {
 				return n
 			}
 		}

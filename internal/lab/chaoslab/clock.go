@@ -65,7 +65,8 @@ func setClock(pid int, offset time.Duration) (busy bool, err error) {
 	if offset == 0 {
 		code = right[at : at+len(code)]
 	}
-	if busy, err = inside(pid, begin+uint64(at), len(code)); busy || err != nil {
+	busy, err = inside(pid, begin+uint64(at), len(code))
+	if busy || err != nil {
 		return busy, err
 	}
 	if bytes.Equal(image[at:at+len(code)], code) {

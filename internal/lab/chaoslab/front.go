@@ -72,7 +72,8 @@ func (l *Lab) StartHAProxy(ctx context.Context) (localpg.Connector, error) {
 	if err != nil {
 		return nil, fmt.Errorf("healer config haproxy: %w: %s", err, said.String())
 	}
-	if l.front.proxy, err = localhaproxy.Start(ctx, nil, l.opts.Dir, string(config)); err != nil {
+	l.front.proxy, err = localhaproxy.Start(ctx, nil, l.opts.Dir, string(config))
+	if err != nil {
 		return nil, err
 	}
 	host, port, err := net.SplitHostPort(ports[0])

@@ -108,7 +108,8 @@ func (l *Lab) startServers(ctx context.Context) error {
 		names[i] = fmt.Sprintf("n%d", i+1)
 	}
 	o := localpg.Options{Names: names, Majors: l.opts.Majors, Engine: l.opts.Engine, Epoch: l.opts.Epoch, Schema: l.opts.Schema, Links: true, Loopback: true, Conf: l.opts.Conf, Log: l.opts.Log}
-	if l.disks = mountDisks(l.opts.Dir, names); l.disks.why == nil {
+	l.disks = mountDisks(l.opts.Dir, names)
+	if l.disks.why == nil {
 		o.Dir = l.disks.dir
 	}
 	var err error
@@ -129,7 +130,8 @@ func (l *Lab) startServers(ctx context.Context) error {
 // startNetwork makes a network for the agents where that is allowed, and lets this process reach
 // their API and NATS servers.
 func (l *Lab) startNetwork(context.Context) error {
-	if l.net, l.noNet = localnet.New(l.Names()); l.noNet != nil {
+	l.net, l.noNet = localnet.New(l.Names())
+	if l.noNet != nil {
 		return nil //nolint:nilerr // the lab does without the faults that need it
 	}
 	l.net.Rule(l.rules.fate)
@@ -242,7 +244,8 @@ func (l *Lab) Close() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 		for _, n := range l.mesh.Names() {
 			err := l.mesh.Kill(ctx, n)
-			if errs = append(errs, err); err == nil {
+			errs = append(errs, err)
+			if err == nil {
 				l.mesh.Node(n).ClearStale() // the file that names its shared memory goes with its disk
 			}
 		}

@@ -12,7 +12,8 @@ var _ fault.Primary = (*server)(nil)
 func (l *Lab) startStandbys(ctx context.Context) (err error) {
 	for node, kind := range l.opts.Standbys {
 		o := localpg.StandbyOptions{Slots: kind != fault.Plain, First: kind == fault.Synchronized}
-		if l.servers[node].standby, err = l.mesh.StartStandby(ctx, node, o); err != nil {
+		l.servers[node].standby, err = l.mesh.StartStandby(ctx, node, o)
+		if err != nil {
 			return err
 		}
 	}

@@ -119,7 +119,8 @@ func (s settings) address(channel string) string {
 		return strings.TrimRight(mirrors[0], "/")
 	}
 	for _, c := range s.Channels {
-		if c = strings.TrimRight(c, "/"); strings.Contains(c, "://") && strings.HasSuffix(c, "/"+channel) {
+		c = strings.TrimRight(c, "/")
+		if strings.Contains(c, "://") && strings.HasSuffix(c, "/"+channel) {
 			return c
 		}
 	}

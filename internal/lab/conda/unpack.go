@@ -138,7 +138,8 @@ func write(root *os.Root, h *tar.Header, content io.Reader, from built, prefix s
 		return err
 	}
 	if from.Placeholder != "" {
-		if data, err = relocate(data, from, prefix); err != nil {
+		data, err = relocate(data, from, prefix)
+		if err != nil {
 			return err
 		}
 	}

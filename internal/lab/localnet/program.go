@@ -37,7 +37,8 @@ func (h *Host) Start(log string, as *syscall.Credential, name string, args ...st
 		if err == nil {
 			err = cmd.Start()
 		}
-		if started <- err; err == nil {
+		started <- err
+		if err == nil {
 			_ = cmd.Wait() // it ends by SIGKILL
 		}
 	}()

@@ -322,7 +322,8 @@ func (m *Mesh) close(ctx context.Context) error {
 			wg.Go(func() { errs[i] = s.close(ctx) })
 		}
 		wg.Wait()
-		if m.closeErr = errors.Join(errs...); m.closeErr == nil {
+		m.closeErr = errors.Join(errs...)
+		if m.closeErr == nil {
 			m.work.remove()
 		}
 	})

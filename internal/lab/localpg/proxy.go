@@ -90,11 +90,13 @@ func (c *cache) startProxyIn(ctx context.Context, upstream string, open Listen) 
 	var err error
 	for range portTries {
 		p := newProxy(upstream, open)
-		if p.lease, err = c.leasePort(ctx); err != nil {
+		p.lease, err = c.leasePort(ctx)
+		if err != nil {
 			break
 		}
 		p.addr = fmt.Sprintf("%s:%d", loopback, p.lease.port)
-		if err = p.listen(ctx); err == nil {
+		err = p.listen(ctx)
+		if err == nil {
 			return p, nil
 		}
 		p.lease.release()

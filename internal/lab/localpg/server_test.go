@@ -43,7 +43,8 @@ func TestServerRunsAsAnotherUserThanRoot(t *testing.T) {
 	if st, ok := info.Sys().(*syscall.Stat_t); !ok || st.Uid == 0 {
 		t.Error("a backend runs as root")
 	}
-	if info, err = os.Stat(s.DataDir()); err != nil || info.Mode().Perm() != 0o700 {
+	info, err = os.Stat(s.DataDir())
+	if err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("data directory: %v, %v", info.Mode(), err)
 	}
 }

@@ -32,7 +32,8 @@ func findSpock(ctx context.Context) ([]Installation, error) {
 		if err == nil {
 			err = hasExtension(ctx, inst, Spock)
 		}
-		if why = err; err != nil {
+		why = err
+		if err != nil {
 			break
 		}
 		all = append(all, inst)

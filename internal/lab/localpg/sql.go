@@ -49,7 +49,8 @@ func (s *Server) execIn(ctx context.Context, dsn, sql string, args ...any) (tag 
 		tag, err = conn.Exec(ctx, sql, args...)
 	} else {
 		var results []*pgconn.Result
-		if results, err = conn.PgConn().Exec(ctx, sql).ReadAll(); err == nil && len(results) > 0 {
+		results, err = conn.PgConn().Exec(ctx, sql).ReadAll()
+		if err == nil && len(results) > 0 {
 			tag = results[len(results)-1].CommandTag
 		}
 	}
@@ -114,7 +115,8 @@ func borrow(ctx context.Context, on Connector) (conn *pgx.Conn, giveBack func(),
 			}
 		}
 	}
-	if conn, err = on.Connect(ctx); err != nil {
+	conn, err = on.Connect(ctx)
+	if err != nil {
 		return nil, nil, err
 	}
 	if ok {

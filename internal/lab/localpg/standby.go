@@ -40,10 +40,12 @@ func (m *Mesh) StartStandby(ctx context.Context, node string, o StandbyOptions) 
 	name := cmp.Or(o.Name, "standby")
 	b := &Standby{primary: p, slot: name, Server: &Server{opts: p.opts, host: p.host, dir: filepath.Join(p.dir, name)}}
 	b.opts.Name += " " + name
-	if b.Link, err = p.host.cache.startProxy(ctx, p.Addr()); err != nil {
+	b.Link, err = p.host.cache.startProxy(ctx, p.Addr())
+	if err != nil {
 		return nil, err
 	}
-	if err = b.copyPrimary(ctx); err == nil && o.Slots {
+	err = b.copyPrimary(ctx)
+	if err == nil && o.Slots {
 		err = m.useFailoverSlots(ctx, node)
 	}
 	if err == nil {
@@ -79,7 +81,8 @@ func (b *Standby) follow(ctx context.Context, o StandbyOptions) (err error) {
 	if o.Slots {
 		b.conf["sync_replication_slots"] = "on"
 	}
-	if b.lease, err = b.host.cache.leasePort(ctx); err != nil {
+	b.lease, err = b.host.cache.leasePort(ctx)
+	if err != nil {
 		return err
 	}
 	if err := b.BeStandby(); err != nil {
@@ -111,7 +114,8 @@ func (b *Standby) WaitCaughtUp(ctx context.Context, slots string) error {
 	lsn, err := Value[string](ctx, b.primary, `select pg_current_wal_flush_lsn()::text`)
 	for err == nil {
 		var lacks []string
-		if lacks, err = b.lacks(ctx, lsn, slots); err == nil && len(lacks) == 0 {
+		lacks, err = b.lacks(ctx, lsn, slots)
+		if err == nil && len(lacks) == 0 {
 			return nil
 		}
 		if err == nil && pause(ctx, 5*poll) != nil {

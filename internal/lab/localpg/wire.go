@@ -157,7 +157,8 @@ func waitSlots(ctx context.Context, from *Server, slots []string, what, sql stri
 		var now []string
 		err := conn.QueryRow(ctx, "select coalesce(array_agg(slot_name::text), '{}') from ("+sql+") q", append([]any{slots}, args...)...).Scan(&now)
 		if err == nil {
-			if behind = now; len(behind) == 0 {
+			behind = now
+			if len(behind) == 0 {
 				return nil
 			}
 			err = pause(ctx, 10*time.Millisecond)

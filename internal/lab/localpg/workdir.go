@@ -60,7 +60,8 @@ func tempDir(ctx context.Context, base, prefix string, release func(dir string))
 		return nil, err
 	}
 	w := &workDir{path: path, made: true}
-	if w.free, err = own(ctx, path); err != nil {
+	w.free, err = own(ctx, path)
+	if err != nil {
 		_ = os.RemoveAll(path)
 		return nil, err
 	}
@@ -75,7 +76,8 @@ func tempDir(ctx context.Context, base, prefix string, release func(dir string))
 // so that a sweep never finds it unlocked.
 func own(ctx context.Context, path string) (free func(), err error) {
 	unnamed := filepath.Join(path, "owner.new")
-	if free, err = lockFile(ctx, unnamed); err != nil {
+	free, err = lockFile(ctx, unnamed)
+	if err != nil {
 		return nil, err
 	}
 	if err := os.Rename(unnamed, filepath.Join(path, ownerMark)); err != nil {
@@ -100,7 +102,8 @@ func useDir(dir string, acc account) (*workDir, error) {
 	}
 	// The servers' processes are recognized by their directory, which the kernel reports
 	// without symbolic links.
-	if abs, err = filepath.EvalSymlinks(abs); err != nil {
+	abs, err = filepath.EvalSymlinks(abs)
+	if err != nil {
 		return nil, err
 	}
 	if at := acc.unreachable(abs); at != "" {
@@ -179,7 +182,8 @@ func newHost(ctx context.Context, find func(context.Context) (Installation, erro
 	if err != nil {
 		return nil, err
 	}
-	if inst, err = c.runnable(ctx, inst); err != nil {
+	inst, err = c.runnable(ctx, inst)
+	if err != nil {
 		return nil, err
 	}
 	template, err := c.template(ctx, inst)

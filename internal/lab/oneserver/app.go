@@ -72,7 +72,8 @@ func Prepare(ctx context.Context, o Options) (*App, error) {
 		err := session(ctx, n.On, func(conn *pgx.Conn) error {
 			var port int
 			err := conn.QueryRow(ctx, `select inet_server_port()`).Scan(&port)
-			if a.nodes[port] = n.Name; err == nil && !o.OneWriter {
+			a.nodes[port] = n.Name
+			if err == nil && !o.OneWriter {
 				_, err = conn.Exec(ctx, ownSeries(i, len(o.Nodes)))
 			}
 			return err
@@ -84,7 +85,8 @@ func Prepare(ctx context.Context, o Options) (*App, error) {
 	// HAProxy takes no session before it has checked the servers.
 	err := localcluster.Await(ctx, func(ctx context.Context) error {
 		return session(ctx, o.Port, func(conn *pgx.Conn) (err error) {
-			if a.primary, err = a.nodeOf(ctx, conn); err == nil {
+			a.primary, err = a.nodeOf(ctx, conn)
+			if err == nil {
 				_, err = conn.Exec(ctx, stock())
 			}
 			return err

@@ -242,7 +242,8 @@ func (c *client) purge(ctx context.Context, conn *pgx.Conn, t *Transaction) erro
 	} else if err != nil {
 		return err
 	}
-	if t.Deletes, err = rowsOf(ctx, conn, child, `delete from one.child where parent = $1 returning token, ''`, id); err != nil {
+	t.Deletes, err = rowsOf(ctx, conn, child, `delete from one.child where parent = $1 returning token, ''`, id)
+	if err != nil {
 		return err
 	}
 	t.Deletes = append(t.Deletes, Row{Table: parent, Key: token})
@@ -254,7 +255,8 @@ func (c *client) purge(ctx context.Context, conn *pgx.Conn, t *Transaction) erro
 func (c *client) find(ctx context.Context, conn *pgx.Conn, t *Transaction, lock string) (id int, err error) {
 	id = c.dice.IntN(registers)
 	found := Row{Table: register, Key: strconv.Itoa(id)}
-	if err = conn.QueryRow(ctx, `select token from one.register where id = $1 `+lock, id).Scan(&found.Value); err == nil {
+	err = conn.QueryRow(ctx, `select token from one.register where id = $1 `+lock, id).Scan(&found.Value)
+	if err == nil {
 		t.Found = &found
 	}
 	return id, err

@@ -191,7 +191,8 @@ func TestJudge(t *testing.T) {
 			for _, v := range found {
 				got = append(got, v.Checker)
 			}
-			if got = slices.Compact(got); !slices.Equal(got, c.want) {
+			got = slices.Compact(got)
+			if !slices.Equal(got, c.want) {
 				t.Errorf("violated %v, want %v: %v", got, c.want, found)
 			}
 		})

@@ -53,7 +53,8 @@ func (j judge) accesses(key string) (ops []porcupine.Operation) {
 		left, sawUnsent := j.unsent[t.Found.Value]
 		switch {
 		case j.counts(t):
-			if a.left = t.Token; !j.promised(t) {
+			a.left = t.Token
+			if !j.promised(t) {
 				ended = someTime
 			}
 		case t.writes(), t.Outcome != history.Committed:

@@ -140,7 +140,8 @@ func Draw(r *rand.Rand, s *catalog.Snapshot) string {
 		var name string
 		if len(fit) > 0 {
 			o := fit[r.IntN(len(fit))]
-			if name = schema.QuoteIdent(o.Name); !ofTable && o.Kind != catalog.Schema {
+			name = schema.QuoteIdent(o.Name)
+			if !ofTable && o.Kind != catalog.Schema {
 				name = schema.QuoteIdent(o.Within(catalog.Schema).Name) + "." + name
 			}
 			if word == "table" {

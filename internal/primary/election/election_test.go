@@ -327,7 +327,8 @@ func TestReportOfAGoneAgentIsVoidOnceItIsHeardAgain(t *testing.T) {
 	n1 := w.member("n1")
 	asked := w.clock(n1)
 	w.pass(2 * every)
-	if n1.Gone("n2", asked); !n1.Awaits("n2", w.clock(n1)) {
+	n1.Gone("n2", asked)
+	if !n1.Awaits("n2", w.clock(n1)) {
 		t.Error("n1 has dropped its promise")
 	}
 }
@@ -347,7 +348,8 @@ func TestHandoverNeedsNoLease(t *testing.T) {
 	m.Yield("n1", w.clock(m))
 	w.expect(2*every, "n1")
 	w.stays(2*tick, "n1")
-	if m = w.member("n1"); !m.View(w.clock(m)).Handed {
+	m = w.member("n1")
+	if !m.View(w.clock(m)).Handed {
 		t.Error("n1 does not know that it was handed the role")
 	}
 	m.Yield("n2", w.clock(m))
@@ -411,7 +413,8 @@ func TestPromiseIsKeptFromWhenTheAgentListens(t *testing.T) {
 	began := time.Unix(1000, 0)
 	e := election.New(election.Rules{Self: "n1", Nodes: []string{"n1", "n2", "n3"}, Lease: lease}, election.Memory{For: "n2", Lease: lease, Complete: true}, 1, began)
 	listens := began.Add(2 * lease)
-	if e.Step(election.Senses{}, listens); !e.Awaits("n2", listens.Add(lease-tick)) || e.Awaits("n2", listens.Add(lease)) {
+	e.Step(election.Senses{}, listens)
+	if !e.Awaits("n2", listens.Add(lease-tick)) || e.Awaits("n2", listens.Add(lease)) {
 		t.Error("the promise does not last one lease from the first step")
 	}
 }

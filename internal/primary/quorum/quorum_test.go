@@ -210,13 +210,16 @@ func TestEarlierCommitsCountOnceAMemberHasThem(t *testing.T) {
 		t.Errorf("a new list: %+v", q)
 	}
 	alive.Nodes[0].Flushed, alive.Nodes[0].Slots[0].Confirmed = 200, 100
-	if q = quorum.Remember(q, alive.Nodes[0], alive); !kept(q, 0) {
+	q = quorum.Remember(q, alive.Nodes[0], alive)
+	if !kept(q, 0) {
 		t.Errorf("n2 has confirmed all earlier commits: %+v", q)
 	}
-	if q.Waived = true; kept(q, 200) {
+	q.Waived = true
+	if kept(q, 200) {
 		t.Error("a waived quorum keeps its promise")
 	}
-	if q = quorum.Remember(q, alive.Nodes[0], alive); kept(q, 199) || !kept(q, 200) {
+	q = quorum.Remember(q, alive.Nodes[0], alive)
+	if kept(q, 199) || !kept(q, 200) {
 		t.Errorf("after a waiver: %+v", q)
 	}
 }

@@ -100,7 +100,8 @@ func (m *maker) locate() error {
 	if err != nil {
 		return err
 	}
-	if m.secrets, err = filepath.Rel(base, m.Config.Secrets); err != nil || !filepath.IsLocal(m.secrets) {
+	m.secrets, err = filepath.Rel(base, m.Config.Secrets)
+	if err != nil || !filepath.IsLocal(m.secrets) {
 		return fault(fmt.Errorf("secrets: %s is not in the directory of %s, so the two cannot be copied together", m.Config.Secrets, m.File),
 			"move the directory there, and write `secrets: secrets`")
 	}

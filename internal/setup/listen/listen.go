@@ -169,7 +169,8 @@ func (h Host) reached(ctx context.Context, m Member, own netip.Addr, others []st
 		}
 		to, err := h.find(ctx, host)
 		if err == nil && !to.IsLoopback() {
-			if to, err = h.Toward(ctx, to); err == nil {
+			to, err = h.Toward(ctx, to)
+			if err == nil {
 				return to, nil
 			}
 		}

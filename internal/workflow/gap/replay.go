@@ -77,7 +77,8 @@ func (r *Replayer) Replay(ctx context.Context, p planner.Plan, l *Laggard, sessi
 		open = r.reopen
 	}
 	mesh := &replaying{Others: others, r: r, plan: p, laggard: l, publications: gap.Books.Publications, stops: map[topology.LSN]int{}}
-	if mesh.stream, err = open(ctx, p, l, mesh.publications); err != nil {
+	mesh.stream, err = open(ctx, p, l, mesh.publications)
+	if err != nil {
 		return apply.Report{}, nil, err
 	}
 	gap.Mesh = mesh
@@ -182,10 +183,12 @@ func (r *Replayer) stream(ctx context.Context, p planner.Plan, l *Laggard, publi
 		return nil, err
 	}
 	opts := wal.StreamOptions{Node: l.Source, Slot: l.Clone, Publications: publications}
-	if opts.Until, err = r.engine.Flush(ctx, l.Source); err != nil {
+	opts.Until, err = r.engine.Flush(ctx, l.Source)
+	if err != nil {
 		return nil, err
 	}
-	if opts.Format, err = r.engine.Format(ctx, l.Source, l.Target, p.Node); err != nil {
+	opts.Format, err = r.engine.Format(ctx, l.Source, l.Target, p.Node)
+	if err != nil {
 		return nil, err
 	}
 	conn, err := server.Replication(ctx)

@@ -63,7 +63,8 @@ func (s *attempt) resolveMarked(ctx context.Context, barrier bykey.Barrier) {
 	if s.options.Migrated {
 		return // the tables' definitions are changing
 	}
-	if s.unresolved = s.marked.resolve(ctx, barrier); s.unresolved != nil && ctx.Err() == nil {
+	s.unresolved = s.marked.resolve(ctx, barrier)
+	if s.unresolved != nil && ctx.Err() == nil {
 		s.Log.Warn("marked duplicates are settled later", "error", s.unresolved)
 	}
 }
@@ -77,7 +78,8 @@ func (s *attempt) compareContested(ctx context.Context, sets []bykey.RowSet) ([]
 	s.compared, s.repaired = res.Rows, s.repaired+res.Repaired
 	s.conflicts.Merge(res.Conflicts)
 	s.marked.noteSkipped(res.Skipped)
-	if err = cmp.Or(err, res.Err()); err != nil {
+	err = cmp.Or(err, res.Err())
+	if err != nil {
 		return sets, err
 	}
 	return slices.DeleteFunc(sets, func(set bykey.RowSet) bool {

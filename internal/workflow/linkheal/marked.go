@@ -76,7 +76,8 @@ func (m *marked) resolve(ctx context.Context, barrier bykey.Barrier) (err error)
 	m.marks = slices.DeleteFunc(m.marks, func(d topology.Duplicate) bool { return !d.Apart() && m.done[d.ID()].State != "" })
 	var verdicts []duplicate.Verdict
 	for range combineRounds {
-		if verdicts, err = m.review(ctx); err != nil {
+		verdicts, err = m.review(ctx)
+		if err != nil {
 			return err
 		}
 		res, err := m.carry(ctx, verdicts)
@@ -247,7 +248,8 @@ func (m *marked) conclude(ctx context.Context, verdicts []duplicate.Verdict, ref
 		case v.Outcome == duplicate.Away:
 			d.State = topology.DuplicateWaiting
 		default:
-			if d.State = topology.DuplicateComparing; v.Outcome == duplicate.Combine {
+			d.State = topology.DuplicateComparing
+			if v.Outcome == duplicate.Combine {
 				d.State = topology.DuplicateMerged
 			}
 			m.done[d.ID()], m.lacking[d.ID()] = d, v.Lacking

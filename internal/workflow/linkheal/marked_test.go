@@ -19,7 +19,8 @@ func TestMarksWaitOnlyForComparisonsThatCanHappen(t *testing.T) {
 			t.Errorf("%+v: waits is %t", skipped, waits)
 		}
 		d := topology.Duplicate{Table: table}
-		if m.lacking = map[string]bool{d.ID(): true}; !m.awaitsComparison(d, []bykey.RowSet{{Table: table}}) {
+		m.lacking = map[string]bool{d.ID(): true}
+		if !m.awaitsComparison(d, []bykey.RowSet{{Table: table}}) {
 			t.Errorf("%+v: a row that a node lacks is forgotten", skipped)
 		}
 	}

@@ -75,7 +75,8 @@ func (r *Resolver) Resolve(ctx context.Context, links []Stopped, o Options) (exe
 		return executor.Result{}, &topology.Fault{Class: topology.Conflict, Code: "node_unreachable", Err: err}
 	}
 	defer s.closeSessions(ctx)
-	if s.duplicates, err = duplicate.Begin(ctx, peers, o.rules(now)); err == nil {
+	s.duplicates, err = duplicate.Begin(ctx, peers, o.rules(now))
+	if err == nil {
 		s.marked = newMarked(r.engine, now, peers, s.duplicates)
 		err = s.heal(ctx, links)
 	}
@@ -132,10 +133,12 @@ func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription s
 	}
 	l := &takenLink{Pair: pair, sub: n.Subscriptions[at], gap: replay.Gap{Origin: pair.From, Authors: provider.Authors()}}
 	l.sub.Provider = pair.From
-	if l.gap.Tables, err = s.engine.Replayable(ctx, n.Name, l.sub); err != nil {
+	l.gap.Tables, err = s.engine.Replayable(ctx, n.Name, l.sub)
+	if err != nil {
 		return err
 	}
-	if l.mark, err = s.engine.TakeOver(ctx, n.Name, l.sub, s.options.cause()); err != nil {
+	l.mark, err = s.engine.TakeOver(ctx, n.Name, l.sub, s.options.cause())
+	if err != nil {
 		return err
 	}
 	if !s.options.adopts(l.mark.Cause) {
@@ -147,7 +150,8 @@ func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription s
 	}
 	target := s.Repair.Target(n, pair.From, l.sub, conflict.LastUpdateWins)
 	target.Settling = true
-	if l.session, err = apply.NewSession(ctx, conn, target); err != nil {
+	l.session, err = apply.NewSession(ctx, conn, target)
+	if err != nil {
 		return postgres.Wrap(n.Name, err)
 	}
 	l.backlog = s.duplicates.Backlog(pair.From, pair.To, l.mark.From)
@@ -172,7 +176,8 @@ func (s *attempt) deliver(ctx context.Context) error {
 		})
 		s.applied += report.Applied
 		s.conflicts.Merge(report.Conflicts)
-		if l.stopped = postgres.Wrap(l.To, err); transient(ctx, l.stopped) {
+		l.stopped = postgres.Wrap(l.To, err)
+		if transient(ctx, l.stopped) {
 			return l.stopped
 		}
 	}

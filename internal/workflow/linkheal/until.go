@@ -35,7 +35,8 @@ func (r *Resolver) ApplyUntil(ctx context.Context, s *apply.Session, sub topolog
 		return err
 	}
 	gap := replay.Gap{Origin: provider.Name, Authors: provider.Authors()}
-	if gap.Tables, err = r.engine.Tables(ctx, node, sub); err != nil {
+	gap.Tables, err = r.engine.Tables(ctx, node, sub)
+	if err != nil {
 		return err
 	}
 	peers, err := r.nodes.Peers(ctx, []string{node, provider.Name})

@@ -34,12 +34,14 @@ func (r *filling) newLinks(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		if r.to[p], err = r.linkLike(like, p, r.node); err != nil {
+		r.to[p], err = r.linkLike(like, p, r.node)
+		if err != nil {
 			return err
 		}
 	}
 	for _, p := range r.peers {
-		if r.back[p], err = r.linkLike(r.to[r.source], r.node, p); err != nil {
+		r.back[p], err = r.linkLike(r.to[r.source], r.node, p)
+		if err != nil {
 			return err
 		}
 	}
@@ -164,7 +166,8 @@ func (r *filling) allot(ctx context.Context) error {
 	r.note("clients may write to all nodes, so sequences that Healer sets apart count by 10, new ones too: the ids 4 and 5 of a lookup table " +
 		"become 21 and 31. If the application relies on such ids, set `writers: primary` (docs/sequences.md#with-one-writer)")
 	got, err := sequences.Allot(ctx, r.sequenceJob())
-	if r.allotting = got.SQL; err != nil || len(got.Crowded) == 0 {
+	r.allotting = got.SQL
+	if err != nil || len(got.Crowded) == 0 {
 		return err
 	}
 	var crowded []string

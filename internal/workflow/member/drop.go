@@ -38,7 +38,8 @@ func Marks(ctx context.Context, e *engine.Engine, obs topology.Observation, node
 		if n.Name == node || !n.Reachable {
 			continue
 		}
-		if marks[n.Name], err = e.MarksOf(ctx, n.Name, node); err != nil {
+		marks[n.Name], err = e.MarksOf(ctx, n.Name, node)
+		if err != nil {
 			return nil, err
 		}
 	}

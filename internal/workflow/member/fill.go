@@ -322,10 +322,12 @@ func (r *filling) snapshotWhilePaused(ctx context.Context) (snap *postgres.Snaps
 			return nil, nil, nil, err
 		}
 	}
-	if before, err = r.progress(limited, source); err != nil {
+	before, err = r.progress(limited, source)
+	if err != nil {
 		return nil, nil, nil, err
 	}
-	if snap, err = r.Servers[r.source].CreateSlotSnapshot(limited, r.to[r.source].Slot, "pgoutput"); err != nil {
+	snap, err = r.Servers[r.source].CreateSlotSnapshot(limited, r.to[r.source].Slot, "pgoutput")
+	if err != nil {
 		return nil, nil, nil, err
 	}
 	after, err = r.progress(limited, source)

@@ -51,7 +51,8 @@ func (r *run) joinBack(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if waiting = append(waiting, n.Name); from == 0 {
+		waiting = append(waiting, n.Name)
+		if from == 0 {
 			from = slot.Confirmed
 		}
 	}

@@ -19,10 +19,12 @@ import (
 func (r *run) links(ctx context.Context) error {
 	var err error
 	for _, p := range r.peers {
-		if r.to[p], err = r.link(ctx, p, r.node); err != nil {
+		r.to[p], err = r.link(ctx, p, r.node)
+		if err != nil {
 			return err
 		}
-		if r.back[p], err = r.link(ctx, r.node, p); err != nil {
+		r.back[p], err = r.link(ctx, r.node, p)
+		if err != nil {
 			return err
 		}
 	}
@@ -32,7 +34,8 @@ func (r *run) links(ctx context.Context) error {
 // readPublished finds the tables that the source will send to the node.
 func (r *run) readPublished(ctx context.Context) error {
 	tables, err := r.Engine.Published(ctx, r.source, r.to[r.source].Publications)
-	if r.tables, r.journaled = withoutJournal(tables); err == nil && len(r.tables) == 0 {
+	r.tables, r.journaled = withoutJournal(tables)
+	if err == nil && len(r.tables) == 0 {
 		err = &topology.Fault{
 			Code: "nothing_published", Node: r.source, Hint: "see pg_publication_tables",
 			Err: fmt.Errorf("publications %v have no tables", r.to[r.source].Publications),
@@ -64,7 +67,8 @@ func (r *run) link(ctx context.Context, from, to string) (engine.Link, error) {
 		if err != nil {
 			return out, err
 		}
-		if known = ok; ok {
+		known = ok
+		if ok {
 			out.ConnInfo, out.Publications, out.Owner, out.Options = l.ConnInfo, l.Publications, l.Owner, l.Options
 		}
 	}
@@ -209,10 +213,12 @@ func (r *readmission) keptLinks(ctx context.Context) error {
 				return err
 			}
 			may = may && (l.To == r.node || r.target().Engine != "")
-			if r.kept[l.Pair], all = may, all && may; !may {
+			r.kept[l.Pair], all = may, all && may
+			if !may {
 				continue
 			}
-			if l.into[p], _, err = r.Engine.LinkOf(ctx, l.To, l.From); err != nil {
+			l.into[p], _, err = r.Engine.LinkOf(ctx, l.To, l.From)
+			if err != nil {
 				return err
 			}
 		}

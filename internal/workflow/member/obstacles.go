@@ -49,7 +49,8 @@ func Obstacles(errs ...error) error {
 // every runs checks that do not depend on each other, and returns all that they find.
 func every(ctx context.Context, checks ...func(context.Context) error) (found error) {
 	for _, check := range checks {
-		if found = Obstacles(found, check(ctx)); ctx.Err() != nil {
+		found = Obstacles(found, check(ctx))
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}

@@ -208,7 +208,8 @@ func (r *readmission) reconcileJoined(ctx context.Context) (err error) {
 	if err := r.observe(ctx); err != nil {
 		return err
 	}
-	if r.equal, err = r.committed(ctx); err != nil {
+	r.equal, err = r.committed(ctx)
+	if err != nil {
 		return err
 	}
 	if _, err := r.waiter.Refresh(ctx); err != nil {
@@ -220,7 +221,8 @@ func (r *readmission) reconcileJoined(ctx context.Context) (err error) {
 		if err := r.reconciliation.Joined(ctx, r.seen, r.limited(applied)); err != nil {
 			return err
 		}
-		if again, err = r.waiter.ForgetRemoved(); err != nil {
+		again, err = r.waiter.ForgetRemoved()
+		if err != nil {
 			return err
 		}
 	}

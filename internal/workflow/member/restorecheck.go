@@ -70,7 +70,8 @@ func (r *Restore) Inspect(ctx context.Context, seen topology.Observation, survey
 		return loss, err
 	}
 	loss.Tables = differing(before, after)
-	if loss.Extensions, err = laterExtensions(ctx, now, restored); err != nil {
+	loss.Extensions, err = laterExtensions(ctx, now, restored)
+	if err != nil {
 		return loss, err
 	}
 	return loss, restored.JSON(ctx, &loss.LastCommit, `SELECT coalesce(to_jsonb(pg_last_xact_replay_timestamp()), 'null')`)

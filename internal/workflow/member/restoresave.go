@@ -91,7 +91,8 @@ func (r *Restore) dump(ctx context.Context, node string) (string, error) {
 	n, _ := r.Config.Node(node)
 	cmd, err := pgDump(ctx, r.Fill.Bin, n, "--format=custom", "--file="+file.Name(), "--no-subscriptions", "--no-publications", "-B",
 		"--exclude-schema="+schema.JournalSchema, "--lock-wait-timeout="+fmt.Sprint(removeLimit.Milliseconds()))
-	if err = errors.Join(err, file.Close()); err == nil {
+	err = errors.Join(err, file.Close())
+	if err == nil {
 		_, err = output(cmd)
 	}
 	if err != nil {

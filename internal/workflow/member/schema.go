@@ -33,7 +33,8 @@ func (r *filling) schemaWork(ctx context.Context) (w schemaWork, err error) {
 	if err == nil {
 		err = r.Servers[r.node].JSON(ctx, &w.indexes, "SELECT to_jsonb(EXISTS (SELECT FROM pg_replication_origin WHERE roname = "+unindexed+"))")
 	}
-	switch w.tables = len(missing) > 0; {
+	w.tables = len(missing) > 0
+	switch {
 	case err != nil || !w.tables && !w.indexes:
 		return w, err
 	case w.tables && (r.Fill.Prepared || len(there) > 0):
@@ -48,7 +49,8 @@ func (r *filling) schemaWork(ctx context.Context) (w schemaWork, err error) {
 
 // ownTables is like present, but leaves out tables that an extension has created, and may have filled.
 func (r *filling) ownTables(ctx context.Context) (there, missing []topology.TableName, err error) {
-	if there, missing, err = r.present(ctx); err != nil {
+	there, missing, err = r.present(ctx)
+	if err != nil {
 		return nil, nil, err
 	}
 	var theirs []topology.TableName
@@ -87,7 +89,8 @@ func (r *filling) loadTables(ctx context.Context) error {
 		return err
 	}
 	d, err := r.readDump(ctx, w.bin)
-	if r.afterRows = d.afterRows; err != nil || !w.tables {
+	r.afterRows = d.afterRows
+	if err != nil || !w.tables {
 		return err
 	}
 	err = r.load(ctx, dropOwnPublications, markUnindexed, d.beforeRows, "SAVEPOINT rehearsal", d.afterRows, "ROLLBACK TO rehearsal")

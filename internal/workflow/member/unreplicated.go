@@ -37,7 +37,8 @@ func (r *filling) nameUnreplicated(ctx context.Context) error {
 	if len(found.Tables) > 0 {
 		r.note("these tables are not replicated, so %s does not get their rows: %s", r.node, someOf(found.Tables))
 	}
-	if r.views = found.Views; len(r.views) > 0 && !r.journaled {
+	r.views = found.Views
+	if len(r.views) > 0 && !r.journaled {
 		r.note("materialized views are not replicated. They are refreshed on %s once; from then on refresh them on every node: %s", r.node, someOf(r.views))
 	}
 	return nil

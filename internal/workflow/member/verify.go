@@ -36,7 +36,8 @@ func (r *filling) verify(ctx context.Context) (res executor.Result, err error) {
 	}
 	var left remainder
 	if len(keyed.sets()) > 0 {
-		if left, err = r.follow(ctx, &keyed); err != nil {
+		left, err = r.follow(ctx, &keyed)
+		if err != nil {
 			return res, err
 		}
 	}

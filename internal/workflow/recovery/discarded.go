@@ -44,7 +44,8 @@ func (r *Run) repairDiscarded(ctx context.Context, p planner.Plan, touched []*ke
 			return transactions, repaired, err
 		}
 		n, err := r.compareDiscarded(ctx, p, nodes, found)
-		if repaired += n; err != nil {
+		repaired += n
+		if err != nil {
 			return transactions, repaired, err
 		}
 		for _, link := range found {

@@ -33,7 +33,8 @@ func (r *Run) survivors(p planner.Plan, l *gap.Laggard) *survivors {
 func (r *Run) unblockScope(p planner.Plan) func(context.Context) (wait.Scope, error) {
 	return func(ctx context.Context) (s wait.Scope, err error) {
 		s.Lost = p.Node
-		if s.Peers, err = r.peers(ctx, r.withoutLost(p)); err != nil {
+		s.Peers, err = r.peers(ctx, r.withoutLost(p))
+		if err != nil {
 			return s, err
 		}
 		s.Resolution, err = r.Resolution(ctx, p.Survivors)
@@ -86,7 +87,8 @@ func (r *Run) otherTouchedKeys(besides *gap.Laggard) (all []*keyset.Touched, don
 			continue
 		}
 		keys, done := l.Borrow()
-		if borrowed = append(borrowed, done); keys != nil {
+		borrowed = append(borrowed, done)
+		if keys != nil {
 			all = append(all, keys)
 		}
 	}

@@ -28,7 +28,8 @@ func TestWaitingReplaySeesRowsOfOthers(t *testing.T) {
 	done()
 
 	_, used := r.laggards["n5"].Borrow()
-	if all, done = r.otherTouchedKeys(own); len(all) != 1 || all[0] != first {
+	all, done = r.otherTouchedKeys(own)
+	if len(all) != 1 || all[0] != first {
 		t.Errorf("the rows of %d laggards, want those of the one that is not in use", len(all))
 	}
 	done()

@@ -44,14 +44,17 @@ func (r *Run) applyCompare(ctx context.Context, p planner.Plan, _ planner.Step) 
 	for again := true; again; {
 		var err error
 		if !c.all { // rows that were removed meanwhile have marks of their own: see waitOptions
-			if c, err = r.comparison(ctx, p, nodes); err != nil {
+			c, err = r.comparison(ctx, p, nodes)
+			if err != nil {
 				return executor.Result{}, err
 			}
 		}
-		if found, err = r.compareAfterTerms(ctx, c); err != nil {
+		found, err = r.compareAfterTerms(ctx, c)
+		if err != nil {
 			return executor.Result{}, postgres.Wrap(p.Node, err)
 		}
-		if again, err = r.waiter.ForgetRemoved(); err != nil {
+		again, err = r.waiter.ForgetRemoved()
+		if err != nil {
 			return executor.Result{}, err
 		}
 	}
@@ -86,7 +89,8 @@ func (r *Run) comparison(ctx context.Context, p planner.Plan, nodes []string) (c
 	if err := r.awaitProviders(ctx, p, nodes); err != nil {
 		return c, err
 	}
-	if c.group, err = r.Comparable(nodes); err != nil {
+	c.group, err = r.Comparable(nodes)
+	if err != nil {
 		return c, err
 	}
 	for _, n := range c.group.Nodes {
@@ -143,7 +147,8 @@ func compared(specs []rowsync.Spec, all bool) string {
 	}
 	names := make([]string, len(specs))
 	for i, s := range specs {
-		if names[i] = s.Name.String(); s.Keys != nil {
+		names[i] = s.Name.String()
+		if s.Keys != nil {
 			names[i] = "rows of " + names[i]
 		}
 	}

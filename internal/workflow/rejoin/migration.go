@@ -30,7 +30,8 @@ func (t *tailAttempt) awaitMigration(ctx context.Context, statements []journal.R
 			return err
 		}
 		schemas[node], err = catalog.Read(ctx, conn, nil)
-		if postgres.Hangup(conn); err != nil {
+		postgres.Hangup(conn)
+		if err != nil {
 			return &topology.Fault{Class: topology.Transient, Code: postgres.CodeLocked, Node: node, Err: fmt.Errorf("read the schema: %w", err)}
 		}
 	}

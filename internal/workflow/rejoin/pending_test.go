@@ -44,7 +44,8 @@ func TestOnlyOwedRowsAreCompared(t *testing.T) {
 		t.Helper()
 		for _, n := range l.Mesh.Names() {
 			got, err := localpg.Value[string](ctx, l.Mesh.Node(n), `select string_agg(id::text, ' ' order by id) from t where v = 'new'`)
-			if l.Must(err); n != "n1" && got != want {
+			l.Must(err)
+			if n != "n1" && got != want {
 				t.Errorf("%s has %q, want %q", n, got, want)
 			}
 		}

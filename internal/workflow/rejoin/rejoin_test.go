@@ -134,7 +134,8 @@ func TestRejoinAndRecoveryExcludeEachOther(t *testing.T) {
 	if err := r.Close(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if release, taken = lock("n2"); !taken {
+	release, taken = lock("n2")
+	if !taken {
 		t.Error("the rejoin is over")
 	}
 	release()

@@ -49,7 +49,8 @@ func (r *Run) passTail(ctx context.Context, p planner.Plan, reader string) (said
 	if unfinished || undecided(obs, p.Node, marks) && !followed(obs, p.Node) {
 		t := &tailAttempt{Run: r, plan: p, marks: marks}
 		err := t.process(ctx)
-		if said, marks = t.evidence(), t.marks; err != nil {
+		said, marks = t.evidence(), t.marks
+		if err != nil {
 			return said, err
 		}
 	}
@@ -112,7 +113,8 @@ func (r *Run) inSession(ctx context.Context, n topology.NodeState, sub topology.
 		return err
 	}
 	defer func() { _ = s.Close(context.WithoutCancel(ctx)) }()
-	if err = do(s); err == nil {
+	err = do(s)
+	if err == nil {
 		err = s.Leave(ctx)
 	}
 	return postgres.Wrap(n.Name, err)
@@ -264,8 +266,10 @@ func (t *tailAttempt) decide(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if t.applied.Obstacle = conflict.OneWriter; !t.Terms.OneWriter {
-		if m.From, err = t.apply(ctx, m.Span); err != nil {
+	t.applied.Obstacle = conflict.OneWriter
+	if !t.Terms.OneWriter {
+		m.From, err = t.apply(ctx, m.Span)
+		if err != nil {
 			return err
 		}
 	}

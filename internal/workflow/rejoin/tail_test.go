@@ -126,7 +126,8 @@ func (d *deposed) run(readers ...string) (said string, _ error) {
 	p := planner.Plan{Cluster: "app", Kind: planner.Rejoin, Node: "n1", Survivors: readers, Readers: readers}
 	for _, reader := range readers {
 		res, err := r.applyUnfence(d.ctx, p, planner.Step{Node: reader})
-		if said += res.Evidence + "\n"; err != nil {
+		said += res.Evidence + "\n"
+		if err != nil {
 			return said, err
 		}
 	}
@@ -143,7 +144,8 @@ func (d *deposed) rejoin(says string) {
 	d.Helper()
 	d.reconnect()
 	said, err := d.run("n2", "n3")
-	if d.Must(err); !strings.Contains(said, says) {
+	d.Must(err)
+	if !strings.Contains(said, says) {
 		d.Errorf("the run says %q, want %q", said, says)
 	}
 	d.settled()
@@ -267,7 +269,8 @@ var errKilled = &topology.Fault{Class: topology.Transient, Code: "killed", Err: 
 func (e *dying) alive() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.calls--; e.calls < 0 {
+	e.calls--
+	if e.calls < 0 {
 		return errKilled
 	}
 	return nil

@@ -113,7 +113,8 @@ type unseen struct {
 
 func (e *unseen) ObserveAll(ctx context.Context, lost ...string) topology.Observation {
 	obs := e.Engine.ObserveAll(ctx, lost...)
-	if e.shown = e.shown || e.run != nil && len(e.run.waiter.Removed()) > 0; !e.shown {
+	e.shown = e.shown || e.run != nil && len(e.run.waiter.Removed()) > 0
+	if !e.shown {
 		workflowtest.HideProvider(obs, "n2", "n3")
 	}
 	return obs

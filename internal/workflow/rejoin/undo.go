@@ -238,7 +238,8 @@ var errStopped = errors.New("an apply worker has stopped")
 // then restored without waiting for the backlog.
 func (b *tailUndo) await(ctx context.Context) error {
 	links, options := b.linksTo(b.plan.Node, b.source.Name), b.waitOptions(b.plan)
-	if options.CompareLater = true; !b.cleared {
+	options.CompareLater = true
+	if !b.cleared {
 		err := b.untilStopped(ctx, 0, func(ctx context.Context) error { return b.engine.Barrier(ctx, links) })
 		if !errors.Is(err, errStopped) && !postgres.Is(err, engine.CodeHalted) {
 			return err
@@ -249,7 +250,8 @@ func (b *tailUndo) await(ctx context.Context) error {
 	}
 	if !b.stuck {
 		err := b.untilStopped(ctx, stoppedLimit, b.waiter.Barrier(options, links))
-		if b.stuck = errors.Is(err, errStopped) || linkheal.Undecided(err) || postgres.Is(err, engine.CodeHalted); !b.stuck {
+		b.stuck = errors.Is(err, errStopped) || linkheal.Undecided(err) || postgres.Is(err, engine.CodeHalted)
+		if !b.stuck {
 			return err
 		}
 		b.Log.Warn("rows are restored ahead of a backlog that stays stopped", "node", b.plan.Node, "error", err)

@@ -86,7 +86,8 @@ func (r *Round) unfenced(ctx context.Context, provider, subscriber string) (topo
 // fence takes the link over from its subscription. The subscription may be enabled, if an earlier round was killed during
 // handOver.
 func (l *relayed) fence(ctx context.Context) (res executor.Result, err error) {
-	if l.sub, err = l.round.lockRelay(ctx, l.Provider, l.Target); err != nil {
+	l.sub, err = l.round.lockRelay(ctx, l.Provider, l.Target)
+	if err != nil {
 		return res, err
 	}
 	switch begins := l.Begin != ""; {
@@ -102,7 +103,8 @@ func (l *relayed) fence(ctx context.Context) (res executor.Result, err error) {
 		return res, err
 	}
 	if l.Begin != "" {
-		if l.sub.Takeover, err = l.round.engine.TakeOverAs(ctx, l.Target, l.sub, topology.Takeover{Cause: l.Begin, Via: l.Source, From: l.From}); err != nil {
+		l.sub.Takeover, err = l.round.engine.TakeOverAs(ctx, l.Target, l.sub, topology.Takeover{Cause: l.Begin, Via: l.Source, From: l.From})
+		if err != nil {
 			return res, err
 		}
 		l.From, l.laggard.From = l.sub.Takeover.From, l.sub.Takeover.From
@@ -233,7 +235,8 @@ func (l *relayed) carry(ctx context.Context) (apply.Report, *keyset.Touched, err
 		return apply.Report{}, nil, err
 	}
 	// While Healer applies changes on the source, its progress may include an aborted transaction.
-	if theirs, err = l.round.unfenced(ctx, l.Provider, l.Source); err != nil || theirs.TakenOver() {
+	theirs, err = l.round.unfenced(ctx, l.Provider, l.Source)
+	if err != nil || theirs.TakenOver() {
 		return apply.Report{}, nil, cmp.Or(err, changed(l.Provider, l.Source))
 	}
 	if l.Follows && to > l.laggard.From {
@@ -259,7 +262,8 @@ func (l *relayed) follow(ctx context.Context) error {
 }
 
 func (l *relayed) replay(ctx context.Context, to topology.LSN) (report apply.Report, touched *keyset.Touched, err error) {
-	if l.certain = to <= l.laggard.From; l.certain {
+	l.certain = to <= l.laggard.From
+	if l.certain {
 		return report, nil, nil
 	}
 	l.laggard.To = to
@@ -319,7 +323,8 @@ func (l *relayed) handOver(ctx context.Context) (res executor.Result, err error)
 	if l.Begin != "" {
 		limit += restartPause
 	}
-	if l.connected, err = l.round.engine.Connects(ctx, l.Target, l.sub, limit); err != nil || l.connected {
+	l.connected, err = l.round.engine.Connects(ctx, l.Target, l.sub, limit)
+	if err != nil || l.connected {
 		return saying("subscription %s is enabled", l.sub.Name), err
 	}
 	return saying("subscription %s has not reached %s within %s", l.sub.Name, l.Provider, limit), l.stop(ctx)

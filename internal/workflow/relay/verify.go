@@ -109,7 +109,8 @@ func (r *Round) verify(ctx context.Context, _ planner.Plan, _ planner.Step) (exe
 			touched = append(touched, keys)
 		}
 	}
-	if r.compared = len(touched) == 0; r.compared {
+	r.compared = len(touched) == 0
+	if r.compared {
 		return saying("no row was touched"), nil
 	}
 	found, err := r.compare(ctx, touched)
@@ -119,7 +120,8 @@ func (r *Round) verify(ctx context.Context, _ planner.Plan, _ planner.Step) (exe
 	// A row that keeps changing is harmless: it is either relayed again, or overwritten everywhere by a node that all others
 	// receive from.
 	f, is := errors.AsType[*topology.Fault](err)
-	if r.compared = err == nil || is && f.Code == "unsettled" && !found.Diverged(); !r.compared {
+	r.compared = err == nil || is && f.Code == "unsettled" && !found.Diverged()
+	if !r.compared {
 		r.stuck = topology.ClassOf(err) == topology.Permanent
 		res.Evidence += "; NOT ALL EQUAL: " + err.Error()
 	}
@@ -152,7 +154,8 @@ func (l *relayed) release(ctx context.Context) (res executor.Result, err error) 
 	switch {
 	case r.compared && (!ends || l.laggard.From == l.carried):
 	case ends || l.Owe || r.stuck:
-		if note, err = l.markForComparison(ctx); err != nil {
+		note, err = l.markForComparison(ctx)
+		if err != nil {
 			return res, err
 		}
 		from = l.laggard.From

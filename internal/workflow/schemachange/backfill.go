@@ -46,13 +46,15 @@ func (r *Run) backfills(ctx context.Context, changes []ddl.Change) (out []bool, 
 		}
 		found, known := r.sampled[c.To.ID]
 		if !known && from == nil {
-			if from, err = r.reader(ctx, r.Work.Origin); err != nil {
+			from, err = r.reader(ctx, r.Work.Origin)
+			if err != nil {
 				return nil, err
 			}
 			defer postgres.Hangup(from)
 		}
 		if !known {
-			if found, err = r.backfilled(ctx, from, c); err != nil {
+			found, err = r.backfilled(ctx, from, c)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -74,7 +76,8 @@ func (r *Run) backfilled(ctx context.Context, from *pgconn.PgConn, c ddl.Change)
 	if err == nil && db.IsTrue(got[0][0]) {
 		got, err = db.Query(ctx, from, publishedSQL, []byte(tab.SQL()), []byte(c.To.Name), db.TextArray(r.publicationsOfOrigin()))
 	}
-	if err = postgres.Wrap(r.Work.Origin, err); postgres.Is(err, "42501") { // adding the column does not require SELECT on the table
+	err = postgres.Wrap(r.Work.Origin, err)
+	if postgres.Is(err, "42501") { // adding the column does not require SELECT on the table
 		return false, nil
 	}
 	return err == nil && db.IsTrue(got[0][0]), err

@@ -29,7 +29,8 @@ func (r *Run) saveUncast(ctx context.Context, l agreed.TargetWork, columns []*co
 		loses := c.using != ""
 		if !loses && !keepsValues(c.Change, l.Origin.Now) {
 			var err error
-			if loses, err = r.losesValues(ctx, l.Node, c.Change); err != nil {
+			loses, err = r.losesValues(ctx, l.Node, c.Change)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -106,7 +106,8 @@ func (c *client) write(ctx context.Context, table, column string) error {
 	if c.committed[oid] == nil {
 		c.committed[oid] = map[int]int{}
 	}
-	if c.committed[oid][id] = value; value == 0 {
+	c.committed[oid][id] = value
+	if value == 0 {
 		delete(c.committed[oid], id)
 	}
 	return nil

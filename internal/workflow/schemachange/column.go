@@ -133,7 +133,8 @@ func (c *markedColumn) write(ctx context.Context, sql string) (n int64, _ error)
 		}
 	}
 	err := retryOnLock(ctx, func() (err error) {
-		if n, err = owner.Run(ctx, c.to, c.owner.Role, c.owner.Writing(sql)...); err != nil {
+		n, err = owner.Run(ctx, c.to, c.owner.Role, c.owner.Writing(sql)...)
+		if err != nil {
 			return refused(ctx, c.node, c.owner.Role, c.to, err)
 		}
 		return nil

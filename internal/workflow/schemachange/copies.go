@@ -60,7 +60,8 @@ func (r *Run) markedColumns(ctx context.Context, marks marksOfNodes) (out []*col
 		columns := map[mark.Schema]bool{}
 		for _, m := range marks[node] {
 			first := m.Peer == r.sourceOf(m)
-			if m.Peer = ""; m.Column != 0 {
+			m.Peer = ""
+			if m.Column != 0 {
 				columns[m] = columns[m] || first
 			}
 		}
@@ -81,7 +82,8 @@ func (r *Run) markedColumns(ctx context.Context, marks marksOfNodes) (out []*col
 // openCopy is openColumn plus what is needed to find out which node wrote each row.
 func (r *Run) openCopy(ctx context.Context, node string, m mark.Schema) (_ *columnCopy, err error) {
 	c := &columnCopy{mark: m, unchecked: map[string]bool{}}
-	if c.markedColumn, err = r.openColumn(ctx, node, m); err != nil || c.markedColumn == nil {
+	c.markedColumn, err = r.openColumn(ctx, node, m)
+	if err != nil || c.markedColumn == nil {
 		return nil, err
 	}
 	if made, is := recordOf(m); is { // its commit timestamp is the origin's, so use the time in the mark
@@ -135,7 +137,8 @@ func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (c *columnCo
 			f.first, f.twice, c.targets = m.first && dated, m.twice, append(c.targets, f)
 		}
 	}
-	if c.source, err = r.openByName(ctx, source, like); err != nil || c.source == nil { // if its schema has not just changed again, the column is about to be dropped
+	c.source, err = r.openByName(ctx, source, like)
+	if err != nil || c.source == nil { // if its schema has not just changed again, the column is about to be dropped
 		return c, cmp.Or(err, r.checkOriginUnchanged(ctx))
 	}
 	for _, node := range r.Sound {

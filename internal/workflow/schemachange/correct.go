@@ -91,7 +91,8 @@ func (r *Run) replaceStale(ctx context.Context, c *columnCopies, on *columnCopy,
 			}
 		}
 		n, err := r.replace(ctx, on, wrong, "true", reasonOldShape)
-		if c.replaced += n; err != nil {
+		c.replaced += n
+		if err != nil {
 			return err
 		}
 	}

@@ -64,13 +64,15 @@ func (r *Run) deliver(ctx context.Context, compareLater bool) (applied int64, _ 
 		case <-tick.C:
 		}
 		stopped, err := r.stopped(ctx, open, r.reshapes() || time.Since(began) > restartWithin, failures)
-		if looks++; err == nil && (len(stopped) > 0 || looks%10 == 0) {
+		looks++
+		if err == nil && (len(stopped) > 0 || looks%10 == 0) {
 			err = r.checkOriginUnchanged(ctx)
 		}
 		if err == nil && len(stopped) > 0 {
 			var res executor.Result
 			res, err = r.resolve(ctx, stopped, compareLater)
-			if applied += res.Figures[executor.FigureTransactions]; postgres.Is(err, "lock_held") {
+			applied += res.Figures[executor.FigureTransactions]
+			if postgres.Is(err, "lock_held") {
 				continue // the plan that resolves duplicates stops at the first row of another table definition
 			}
 		}
@@ -122,7 +124,8 @@ func (r *Run) stopped(ctx context.Context, links []engine.Pair, failing bool, fa
 	for _, p := range links {
 		_, unread := now.Observed(p.From)
 		_, sub, err := now.Subscription(p.To, p.From)
-		if err = errors.Join(unread, err); err != nil {
+		err = errors.Join(unread, err)
+		if err != nil {
 			return nil, err
 		}
 		begun := sub.Takeover.Cause == topology.CauseSchema || sub.Takeover.Cause == topology.CauseDuplicateKey

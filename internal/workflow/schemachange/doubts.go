@@ -199,7 +199,8 @@ func (r *Run) doubtsIn(ctx context.Context, node string, marks []mark.Schema) (*
 		if err != nil {
 			return nil, postgres.Wrap(node, err)
 		}
-		if left = append(left, keys...); len(keys) == 0 {
+		left = append(left, keys...)
+		if len(keys) == 0 {
 			resolved = append(resolved, m)
 		}
 	}

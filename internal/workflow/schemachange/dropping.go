@@ -29,7 +29,8 @@ func (r *Run) dropping(ctx context.Context) (out []replay.Dropping, _ error) {
 			for _, gone := range c.Gone() {
 				d := replay.Dropping{Table: topology.TableName{Schema: gone.Schema, Name: gone.Table}, Column: gone.Column}
 				var err error
-				if d.Heir, err = r.successorColumn(ctx, l, c.From, d); err != nil {
+				d.Heir, err = r.successorColumn(ctx, l, c.From, d)
+				if err != nil {
 					return nil, postgres.Wrap(l.Node, err)
 				}
 				out = append(out, d)

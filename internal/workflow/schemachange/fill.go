@@ -101,7 +101,8 @@ func (c *markedColumn) readHelper(ctx context.Context, helper string) error {
 	if err != nil {
 		return postgres.Wrap(c.node, err)
 	}
-	if c.first = string(got[0][0]); c.first != "" {
+	c.first = string(got[0][0])
+	if c.first != "" {
 		c.byDefault, c.finalAfterFill = "", db.IsTrue(got[0][1])
 	}
 	return nil

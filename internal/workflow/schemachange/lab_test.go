@@ -104,7 +104,8 @@ func (l *lab) sync() (err error) {
 			return plans[0].Refusal
 		}
 		out := l.run(plans[0], obs)
-		if err = out.Err; out.State != executor.Healed && out.State != executor.Yielded && !out.Replan {
+		err = out.Err
+		if out.State != executor.Healed && out.State != executor.Yielded && !out.Replan {
 			return fmt.Errorf("%w\n%s", err, planner.Explain(plans[0].Plan))
 		}
 	}

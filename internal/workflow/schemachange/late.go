@@ -122,7 +122,8 @@ func (r *Run) reportLateRowsOf(ctx context.Context, node, origin string, marks [
 	defer postgres.Hangup(conn)
 	tables, from := make([]*lateTable, len(marks)), ^topology.LSN(0)
 	for i, m := range marks {
-		if tables[i], err = readLateTable(ctx, conn, m, sub); err != nil {
+		tables[i], err = readLateTable(ctx, conn, m, sub)
+		if err != nil {
 			return err
 		}
 		from = min(from, tables[i].from)
@@ -197,7 +198,8 @@ func (r *Run) saveLate(ctx context.Context, node string, stream *wal.Stream, cat
 		}
 		now, known := relations.Of(c.Rel)
 		if !known {
-			if *now, err = catalog.Present(ctx, c.Rel); err != nil {
+			*now, err = catalog.Present(ctx, c.Rel)
+			if err != nil {
 				return err
 			}
 		}

@@ -30,7 +30,8 @@ func (r *Run) mark(ctx context.Context, conn *pgconn.PgConn, node string, change
 	var names []string
 	for _, m := range append(columns, mark.Schema{}) {
 		for _, m.Peer = range r.Config.Names() {
-			if m.XID = uint32(xid); m.Peer != node { //nolint:gosec // an xid
+			m.XID = uint32(xid)
+			if m.Peer != node { //nolint:gosec // an xid
 				names = append(names, m.Name(r.Servers[node].Database()))
 			}
 		}
@@ -58,7 +59,8 @@ type marksOfNodes map[string][]mark.Schema
 func (r *Run) allMarks(ctx context.Context) (_ marksOfNodes, err error) {
 	all := marksOfNodes{}
 	for _, node := range r.Sound {
-		if all[node], err = r.marks(ctx, node); err != nil {
+		all[node], err = r.marks(ctx, node)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -60,7 +60,8 @@ func (r *Run) meanings(ctx context.Context, node string, changes []ddl.Change) (
 			continue
 		}
 		var err error
-		if out[i], err = r.meaningOf(ctx, node, c, old); err != nil {
+		out[i], err = r.meaningOf(ctx, node, c, old)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -103,7 +104,8 @@ func (r *Run) meaningOf(ctx context.Context, node string, c ddl.Change, old *cat
 	}
 	defer postgres.Hangup(origin)
 	m := &meaning{Meaning: mark.Meaning{Evidence: unknownKept}}
-	if m.there, err = schema.ReadTable(ctx, origin, c.To.Table()); err != nil {
+	m.there, err = schema.ReadTable(ctx, origin, c.To.Table())
+	if err != nil {
 		return nil, postgres.Wrap(r.Work.Origin, err)
 	}
 	here, err := r.readTable(ctx, node, old.Table())

@@ -51,7 +51,8 @@ func (r *Run) transact(ctx context.Context, node string, do func(*pgconn.PgConn)
 			return err
 		}
 		defer postgres.Hangup(conn)
-		if err = conn.Exec(ctx, fmt.Sprintf("BEGIN; SET LOCAL lock_timeout = %d", lockWait.Milliseconds())).Close(); err == nil {
+		err = conn.Exec(ctx, fmt.Sprintf("BEGIN; SET LOCAL lock_timeout = %d", lockWait.Milliseconds())).Close()
+		if err == nil {
 			err = do(conn)
 		}
 		if err == nil {

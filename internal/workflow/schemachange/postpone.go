@@ -30,7 +30,8 @@ func (r *Run) postponing(l agreed.TargetWork, err error) (_ agreed.TargetWork, o
 		l, needed = l.First(), true
 	}
 	left := len(at(l.Changes, ddl.Shape))
-	if ok = left > 0 && left < before; ok && needed {
+	ok = left > 0 && left < before
+	if ok && needed {
 		r.postponed.Store(true)
 	}
 	return l, ok

@@ -76,7 +76,8 @@ func (r Records) awaitedBy(ctx context.Context, w planner.World, n topology.Node
 		default:
 			giveUp := isStuck(w, n.Name, sub, confirmed)
 			for record, err := range r.Finder.Records(ctx, n.Name, sub) {
-				if coming = err != nil || !giveUp; coming {
+				coming = err != nil || !giveUp
+				if coming {
 					break
 				}
 				stuck = append(stuck, record)

@@ -27,7 +27,8 @@ func (l *lab) stopsAt(kind topology.CauseKind) topology.Flow {
 	var f topology.Flow
 	l.Eventually("the link has stopped", func() error {
 		l.survey()
-		if f, _ = l.flows.Of("n1", "n2"); f.Cause.Kind != kind {
+		f, _ = l.flows.Of("n1", "n2")
+		if f.Cause.Kind != kind {
 			return topology.Faultf(topology.Transient, "other", "it is %+v", f)
 		}
 		return nil

@@ -185,7 +185,8 @@ func made(changes []ddl.Change) executor.Result {
 	if len(changes) == 0 {
 		return res
 	}
-	if res.Evidence = changes[0].String(); len(changes) > 1 {
+	res.Evidence = changes[0].String()
+	if len(changes) > 1 {
 		res.Evidence += fmt.Sprintf(", and %d more changes", len(changes)-1)
 	}
 	return res

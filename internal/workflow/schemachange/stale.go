@@ -77,7 +77,8 @@ func (t *tracing) roleOf(w write) role {
 // trace reads the writes since the change from the source's WAL, and then from the table for any that the WAL did not cover.
 func (r *Run) trace(ctx context.Context, c *columnCopies) (_ *tracing, err error) {
 	t, source := &tracing{columnCopies: c, traces: traces{}, onTargets: r.traceTargets(ctx, c)}, c.source
-	if t.at, err = commitTime(ctx, source.to, c.since); err != nil {
+	t.at, err = commitTime(ctx, source.to, c.since)
+	if err != nil {
 		return nil, postgres.Wrap(source.node, err)
 	}
 	if standIn := c.followed(source.node); standIn != nil && standIn.mark.XID == c.since {
@@ -159,7 +160,8 @@ func (r *Run) traceHistory(ctx context.Context, t *tracing) error {
 		}
 		rel, known := relations.Of(c.Rel)
 		if !known && slices.ContainsFunc(parts, func(id [][]byte) bool { return string(id[0]) == fmt.Sprint(c.Rel.ID) }) {
-			if *rel, err = source.bind(ctx, tables, c.Rel); err != nil {
+			*rel, err = source.bind(ctx, tables, c.Rel)
+			if err != nil {
 				return err
 			}
 		}

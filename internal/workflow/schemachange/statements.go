@@ -39,16 +39,19 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 	}
 	err = r.reshape(ctx, l, false)
 	if rest, ok := r.postponing(l, err); ok {
-		if l, err = rest, r.fill(ctx, node); err == nil {
+		l, err = rest, r.fill(ctx, node)
+		if err == nil {
 			err = r.reshape(ctx, l, false)
 		}
 	}
 	if uncastable(err) {
-		if err = r.fill(ctx, node); err == nil {
+		err = r.fill(ctx, node)
+		if err == nil {
 			err = r.reshape(ctx, l, true)
 		}
 	}
-	if err = cmp.Or(err, r.fill(ctx, node)); err != nil { // after a failure, this drops the staged values
+	err = cmp.Or(err, r.fill(ctx, node))
+	if err != nil { // after a failure, this drops the staged values
 		return executor.Result{}, err
 	}
 	return made(at(l.Changes, ddl.Prepare, ddl.Shape)), nil
@@ -107,7 +110,8 @@ func (r *Run) reshape(ctx context.Context, l agreed.TargetWork, byKey bool) erro
 		}
 		marks := make([]mark.Schema, len(columns))
 		for i, c := range columns {
-			if marks[i], err = r.prepareMark(ctx, conn, l.Node, c); err != nil {
+			marks[i], err = r.prepareMark(ctx, conn, l.Node, c)
+			if err != nil {
 				return err
 			}
 		}

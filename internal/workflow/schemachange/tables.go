@@ -75,7 +75,8 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 	}
 	missed, err := subtables.ReadUnreceived(ctx, r.Engine, group.Nodes)
 	all := len(missed)
-	if missed = slices.DeleteFunc(missed, r.awaitsDrop); err != nil || len(missed) == 0 {
+	missed = slices.DeleteFunc(missed, r.awaitsDrop)
+	if err != nil || len(missed) == 0 {
 		return executor.Result{Evidence: "the new tables are received"}, err
 	}
 	// A table that Healer created started empty, so its rows were really written there: none is a restored or older version of

@@ -90,7 +90,8 @@ func (t *trace) inherit(there *trace, value string) {
 func (t *trace) note(node string, as role, value string) {
 	switch {
 	case as == hasOldShape:
-		if t.mayBeConvertedTwice = t.mayBeConvertedTwice || len(t.fresh) > 0 || t.suspect[value]; !t.fresh[value] { // a fresh value was only echoed back
+		t.mayBeConvertedTwice = t.mayBeConvertedTwice || len(t.fresh) > 0 || t.suspect[value]
+		if !t.fresh[value] { // a fresh value was only echoed back
 			t.stale[value], t.writer = true, node
 		}
 	case t.stale[value] && (as != isSource || !t.fresh[t.last]), t.fresh[value], t.suspect[value]: // a known value was written again

@@ -46,7 +46,8 @@ func (r *Run) values(ctx context.Context, _ string) (executor.Result, error) {
 	for range authors {
 		for _, column := range columns {
 			set, err := r.syncColumn(ctx, column, slices.Concat(columns...))
-			if replaced += set; err != nil {
+			replaced += set
+			if err != nil {
 				return executor.Result{}, err
 			}
 		}
@@ -115,7 +116,8 @@ func (r *Run) syncColumn(ctx context.Context, marked, all []*columnCopy) (int64,
 	c.marked = slices.DeleteFunc(all, func(m *columnCopy) bool { return m.table.Name != marked[0].table.Name || m.Name != marked[0].Name })
 	var traced *tracing
 	if c.renamed() {
-		if traced, err = r.correctStale(ctx, c); err != nil {
+		traced, err = r.correctStale(ctx, c)
+		if err != nil {
 			return c.replaced, err
 		}
 	}
@@ -205,7 +207,8 @@ func (r *Run) differing(ctx context.Context, source, f *columnCopy) (keys []keys
 // pair reads rows on the source and then on a target, where chosen is set if they meet the condition. has is nil for a row that
 // either node lacks.
 func (c *columnCopies) pair(ctx context.Context, f *columnCopy, keys []keyset.Key, condition string) (has, wanted []*version, err error) {
-	if wanted, err = c.source.versions(ctx, keys, "true"); err != nil {
+	wanted, err = c.source.versions(ctx, keys, "true")
+	if err != nil {
 		return nil, nil, err
 	}
 	has, err = f.versions(ctx, keys, condition)
@@ -266,7 +269,8 @@ func (r *Run) copyDiffering(ctx context.Context, c *columnCopies, f *columnCopy,
 		}
 	}
 	n, err := r.replace(ctx, f, differing, condition, reasonComputed)
-	if c.replaced += n; err != nil || int(n) == len(differing) {
+	c.replaced += n
+	if err != nil || int(n) == len(differing) {
 		return err
 	}
 	var keys []keyset.Key // a client has updated some of the rows first

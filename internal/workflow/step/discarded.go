@@ -43,7 +43,8 @@ func (d Discards) CompareAll(ctx context.Context, found []subtables.Discarded) (
 		return 0, err
 	}
 	res, err := d.run(ctx, specs, true)
-	if err = cmp.Or(err, unequal(res)); err != nil {
+	err = cmp.Or(err, unequal(res))
+	if err != nil {
 		return res.Repaired, err
 	}
 	left := slices.DeleteFunc(specs, func(s rowsync.Spec) bool {
@@ -120,7 +121,8 @@ func (d Discards) writtenBy(ctx context.Context, commits map[commit]bool, replic
 		}
 		for _, s := range replicated {
 			if t := tail.Tables[s.Name]; t != nil {
-				if t.Changes = slices.DeleteFunc(t.Changes, func(c evidence.TailChange) bool { return c.Unsent }); t.Unnamed || len(t.Changes) > 0 {
+				t.Changes = slices.DeleteFunc(t.Changes, func(c evidence.TailChange) bool { return c.Unsent })
+				if t.Unnamed || len(t.Changes) > 0 {
 					specs = AddRows(specs, s, RowsOfTail(s.Name, t))
 				}
 			}

@@ -30,7 +30,8 @@ type Scope struct {
 // rows are removed.
 func (r *Waiter) AllWrites(nodes []string, removing func(context.Context, bykey.RowSet) error) func(context.Context) (Scope, error) {
 	return func(ctx context.Context) (s Scope, err error) {
-		if s.Resolution, err = r.Resolution(ctx, nodes); err != nil {
+		s.Resolution, err = r.Resolution(ctx, nodes)
+		if err != nil {
 			return s, err
 		}
 		s.Peers, err = r.Peers(ctx, r.Alive(nodes))

@@ -145,7 +145,8 @@ func (f *Wait) Await(ctx context.Context, pairs []engine.Pair) error {
 		if !stopped {
 			return err
 		}
-		if err = f.resolve(ctx, links); err == nil {
+		err = f.resolve(ctx, links)
+		if err == nil {
 			since = time.Now()
 		} else if topology.ClassOf(err) == topology.Conflict {
 			err = postgres.Pause(ctx, lockRetryPause)
@@ -209,7 +210,8 @@ func (f *Wait) Poll(ctx context.Context, touched []*keyset.Touched) {
 	// Do not resolve duplicates right after a removal, because the failure may predate it. Nor if a removal is waiting for an
 	// operator's approval, because resolving would remove the row anyway.
 	stale := f.justRemoved
-	if f.justRemoved = sum(removed) > 0; f.justRemoved || stale || permit.Withheld(err) || !f.interruptAtDuplicates(ctx, blocked) {
+	f.justRemoved = sum(removed) > 0
+	if f.justRemoved || stale || permit.Withheld(err) || !f.interruptAtDuplicates(ctx, blocked) {
 		f.r.resume(ctx, workers, removed)
 	}
 }
@@ -283,7 +285,8 @@ func (r *Waiter) WithResolved(apply step.Apply) step.Apply {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		all := r.resolved
-		if r.resolved = (topology.ConflictLog{}); all.Total() == 0 {
+		r.resolved = (topology.ConflictLog{})
+		if all.Total() == 0 {
 			return res, err
 		}
 		if res.Conflicts != nil {

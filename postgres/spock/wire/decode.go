@@ -80,7 +80,8 @@ func (d *Decoder) first(b []byte) (Message, error) {
 	version := oldest
 	if said, ok := m.Params["proto_version"]; ok && in.err == nil {
 		var err error
-		if version, err = strconv.Atoi(said); err != nil || version < oldest || version > newest {
+		version, err = strconv.Atoi(said)
+		if err != nil || version < oldest || version > newest {
 			in.fail("protocol %q is none of %d to %d", said, oldest, newest)
 		}
 	}

@@ -97,7 +97,8 @@ func FuzzTranslate(f *testing.F) {
 		// each row.
 		for len(b) >= 2 {
 			n := int(binary.BigEndian.Uint16(b))
-			if b = b[2:]; n > len(b) {
+			b = b[2:]
+			if n > len(b) {
 				break
 			}
 			err := tr.Translate(b[:n], func(m []byte) error {

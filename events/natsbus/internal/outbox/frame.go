@@ -99,7 +99,8 @@ func decodeFrame(b []byte) (frame, error) {
 		return f, nil
 	case typeMessage:
 		var ok bool
-		if f.msg, ok = decodeMessage(rest); ok {
+		f.msg, ok = decodeMessage(rest)
+		if ok {
 			return f, nil
 		}
 	}
@@ -118,7 +119,8 @@ func decodeMessage(b []byte) (Message, bool) {
 		if used <= 0 {
 			return m, false
 		}
-		if b = b[used:]; n > uint64(len(b)) {
+		b = b[used:]
+		if n > uint64(len(b)) {
 			return m, false
 		}
 		*s, b = string(b[:n]), b[n:]

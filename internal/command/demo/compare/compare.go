@@ -228,7 +228,8 @@ func gather(nodes []Node, t table, heads []*row, streams []*stream, res *Result)
 			at[nodes[i].Name] = append(at[nodes[i].Name], h.text)
 		}
 		var err error
-		if heads, err = next(streams); err != nil {
+		heads, err = next(streams)
+		if err != nil {
 			return err
 		}
 	}
@@ -238,7 +239,8 @@ func gather(nodes []Node, t table, heads []*row, streams []*stream, res *Result)
 			res.Rows++
 		} else {
 			res.Differing++
-			if shown++; shown <= maxDifferences {
+			shown++
+			if shown <= maxDifferences {
 				res.Differences = append(res.Differences, d)
 			}
 		}

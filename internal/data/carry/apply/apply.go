@@ -191,7 +191,8 @@ func (a *applier) statementFor(c *Change) (*Statement, error) {
 // drain sends the batch, waits for all results and counts them. It may be called within a transaction, which stays open.
 func (a *applier) drain(ctx context.Context) error {
 	ops := a.ops
-	if a.ops, a.bytes = a.ops[:0], 0; len(ops) == 0 {
+	a.ops, a.bytes = a.ops[:0], 0
+	if len(ops) == 0 {
 		return nil
 	}
 	if err := a.resolveConflicts(ctx, ops); err != nil {
@@ -214,7 +215,8 @@ func (a *applier) send(ctx context.Context, ops []op, answered func(op, pgconn.C
 			pipe.SendQueryStatement(st.desc, params, nil, nil)
 			continue
 		}
-		if prepares[i] = names[st] == ""; prepares[i] {
+		prepares[i] = names[st] == ""
+		if prepares[i] {
 			a.count++
 			names[st] = "healer_" + strconv.Itoa(a.count)
 			pipe.SendPrepare(names[st], st.sql, nil)
@@ -308,7 +310,8 @@ func (a *applier) answer(o op, tag pgconn.CommandTag) error {
 // explain turns the target's rejection of a change into a Fault. Other errors are only wrapped.
 func (a *applier) explain(o op, err error) error {
 	if o.asserts != nil {
-		if err = o.asserts.Explain(err); integrity.Violated(err) {
+		err = o.asserts.Explain(err)
+		if integrity.Violated(err) {
 			return a.s.referenced(o, err, a.clashes.Referee != nil)
 		}
 	}

@@ -105,7 +105,8 @@ func (b *batch) message(e entry) []byte { return b.raw[e.from:e.to] }
 // end completes a transaction. Either all transactions of a batch use COPY, or none does.
 func (b *batch) end(p *program, c commit) {
 	c.end = len(b.entries)
-	if b.copying = b.tx.copies(); b.copying {
+	b.copying = b.tx.copies()
+	if b.copying {
 		b.copyRuns()
 		c.copied = len(b.copied)
 		b.commits = append(b.commits, c)
@@ -123,7 +124,8 @@ func (b *batch) end(p *program, c commit) {
 
 // endPart completes one of the pieces in which a large transaction is sent; at is the transaction's time.
 func (b *batch) endPart(p *program, at int64) {
-	if b.copying = b.tx.copies(); b.copying {
+	b.copying = b.tx.copies()
+	if b.copying {
 		b.copyRuns()
 		return
 	}
@@ -168,7 +170,8 @@ func (b *batch) step(p *program, r *run, f form, c *commit) {
 }
 
 func (b *batch) write(code, start, count int, at int64, lsn *topology.LSN) {
-	if b.steps++; b.steps > 1 {
+	b.steps++
+	if b.steps > 1 {
 		b.codes, b.starts, b.counts = append(b.codes, ','), append(b.starts, ','), append(b.counts, ',')
 		b.lsns, b.ats = append(b.lsns, ','), append(b.ats, ',')
 	}

@@ -171,7 +171,8 @@ func (s *Statement) param(old bool, at int) string {
 // over returns the condition under which the change may overwrite the existing row, and notes the parameters that it needs.
 func (s *Statement) over(kind wal.MsgKind, r Rule) string {
 	n, plain := len(s.Params)+1, r.byOrigin()
-	if s.guarded, s.stamped = true, kind != wal.MsgInsert; s.stamped {
+	s.guarded, s.stamped = true, kind != wal.MsgInsert
+	if s.stamped {
 		n, plain = n+1, r.later(n)
 	}
 	xmin := "$" + strconv.Itoa(n) + "::xid"

@@ -204,7 +204,8 @@ func (a *applier) save(ctx context.Context, b *Table, all []loser) error {
 		}
 		var saved []gate.Saved
 		for i, l := range some {
-			if l.op.saved = l.op.saved || l.fate == gate.Discarded; l.fate == gate.Discarded || local[i].Values != nil {
+			l.op.saved = l.op.saved || l.fate == gate.Discarded
+			if l.fate == gate.Discarded || local[i].Values != nil {
 				saved = append(saved, a.version(l, local[i], now))
 			}
 		}

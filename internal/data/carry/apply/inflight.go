@@ -137,7 +137,8 @@ func (c *Calls) redo(ctx context.Context, f *call, failure error) error {
 	from := 0
 	if failure != nil {
 		var err error
-		if from, err = c.committed(ctx, f.b); err != nil {
+		from, err = c.committed(ctx, f.b)
+		if err != nil {
 			return err
 		}
 		c.skip = c.penalty

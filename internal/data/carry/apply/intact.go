@@ -174,7 +174,8 @@ func (w *Intact) write(ctx context.Context, changes []Change, rows *netRows) err
 		if err != nil {
 			return err
 		}
-		if ops[i] = a.op(c, c.Key(), st); st.guarded {
+		ops[i] = a.op(c, c.Key(), st)
+		if st.guarded {
 			if now := rows.find(c.Table, c.Key(), false).Now; now.Present {
 				ops[i].params[len(ops[i].params)-1] = []byte(now.Xmin)
 			}

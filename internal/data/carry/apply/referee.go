@@ -80,7 +80,8 @@ func (a *applier) decide(o *op, row conflict.Version, decisions map[*op]Decision
 		o.leftOut = true
 		return conflict.Yields, r.Why, nil
 	case ref != nil && row.Stamp.Author != a.s.Target.Origin && ref.Aside(o.Table.Binding, o.key) && !a.uncommitted[rowID(o.Table, o.key)]:
-		if o.leftOut = true; o.Kind == wal.MsgDelete || o.To != nil {
+		o.leftOut = true
+		if o.Kind == wal.MsgDelete || o.To != nil {
 			return conflict.Yields, conflict.Withdrawn, nil
 		}
 		return conflict.Yields, conflict.ByPolicy, nil

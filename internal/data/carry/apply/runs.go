@@ -133,7 +133,8 @@ type rowSlot struct {
 
 func (s *rowSet) reset() {
 	s.used = 0
-	if s.round++; s.round == 0 || s.slots == nil || len(s.slots) > 1<<18 {
+	s.round++
+	if s.round == 0 || s.slots == nil || len(s.slots) > 1<<18 {
 		s.slots, s.round = make([]rowSlot, 64), 1
 	}
 }

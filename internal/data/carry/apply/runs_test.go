@@ -46,7 +46,8 @@ func TestRunsDoWhatTheirChangesDo(t *testing.T) {
 				s := shapes[table+string(c.Kind)]
 				c.Table = s.b
 				set.add(c, s)
-				if want[table+" "+key] = fmt.Sprint(n); c.Kind == wal.MsgDelete {
+				want[table+" "+key] = fmt.Sprint(n)
+				if c.Kind == wal.MsgDelete {
 					delete(want, table+" "+key)
 				}
 			}
@@ -139,7 +140,8 @@ func TestCopyRowsMatchArrayElements(t *testing.T) {
 			var text []byte
 			text, rest = appendCopy(nil, rest, width, most)
 			rows := strings.SplitAfter(string(text), "\n")
-			if rows = rows[:len(rows)-1]; len(rows) > most {
+			rows = rows[:len(rows)-1]
+			if len(rows) > most {
 				t.Fatalf("%d rows, at most %d were asked for", len(rows), most)
 			}
 			for _, row := range rows {

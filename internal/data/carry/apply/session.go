@@ -105,7 +105,8 @@ func (s *Session) acquire(ctx context.Context) (err error) {
 	case origins.Err != nil:
 		return s.wrap(origins.Err)
 	}
-	if s.progress, err = topology.ParseLSN(string(taken.Rows[0][0])); err != nil {
+	s.progress, err = topology.ParseLSN(string(taken.Rows[0][0]))
+	if err != nil {
 		return s.wrap(err)
 	}
 	return s.classifyOrigins(origins.Rows, taken.Rows[0][1])

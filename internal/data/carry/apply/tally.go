@@ -141,7 +141,8 @@ func (a *applier) keptRows(ctx context.Context) (map[*op]*keyset.Stamp, error) {
 			if !rows[i].Present {
 				continue
 			}
-			if found[o] = &rows[i].Stamp; !o.saved && rows[i].Stamp.Author != a.s.Target.Origin {
+			found[o] = &rows[i].Stamp
+			if !o.saved && rows[i].Stamp.Author != a.s.Target.Origin {
 				late = append(late, loser{op: o, key: o.key, fate: gate.Discarded, why: conflict.ByPolicy})
 			}
 		}

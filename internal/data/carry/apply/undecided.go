@@ -39,7 +39,8 @@ func (c *Clashes) failedUndecided(o op, err *pgconn.PgError) bool {
 		return false
 	}
 	name := o.Table.Tab.Name
-	if c.restarts[name]++; c.restarts[name] >= maxRestarts {
+	c.restarts[name]++
+	if c.restarts[name] >= maxRestarts {
 		c.Tables[name] = true
 	}
 	return true

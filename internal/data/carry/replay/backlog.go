@@ -49,7 +49,8 @@ func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Bac
 	err := errAgain
 	for errors.Is(err, errAgain) {
 		var stream *wal.Stream
-		if stream, err = open(ctx, backlog.Read); err != nil {
+		stream, err = open(ctx, backlog.Read)
+		if err != nil {
 			break
 		}
 		l := &backlogPass{backlog: backlog, session: s, dropped: &dropped, invalid: invalid, unsubscribed: map[topology.TableName]bool{}}
@@ -58,7 +59,8 @@ func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Bac
 		_ = stream.Close(context.WithoutCancel(ctx)) // nothing was written, so the error does not matter
 	}
 	// An apply worker would fail at a transaction that a migration has emptied, so the progress must move past it.
-	if report.To = s.Progress(); err == nil && (report.Applied > 0 || emptyEnd > report.To) {
+	report.To = s.Progress()
+	if err == nil && (report.Applied > 0 || emptyEnd > report.To) {
 		report.To = max(report.To, emptyEnd)
 		err = s.Reach(ctx, report.To)
 	}
@@ -146,7 +148,8 @@ func (l *backlogPass) own(ctx context.Context, m *wal.Change) error {
 	if err != nil || b == nil {
 		return err
 	}
-	if m, err = l.presentChange(ctx, b, m); err != nil || m == nil {
+	m, err = l.presentChange(ctx, b, m)
+	if err != nil || m == nil {
 		return err
 	}
 	c, _, err := l.change(b, m)
@@ -201,7 +204,8 @@ func (l *backlogPass) confirmUnsubscribed(ctx context.Context, f *relation) erro
 		return err
 	}
 	subscribed, err := l.calls.Subscribed(ctx, name)
-	if l.unsubscribed[name] = !subscribed; subscribed {
+	l.unsubscribed[name] = !subscribed
+	if subscribed {
 		return topology.Faultf(topology.Conflict, "schema_changed", "table %s has got its name on %s while the link was being healed", name, l.node)
 	}
 	return err
@@ -217,7 +221,8 @@ func (l *backlogPass) foreign(ctx context.Context, m *wal.Change) error {
 	if err != nil || b == nil {
 		return err
 	}
-	if m, err = l.presentChange(ctx, b, m); err != nil || m == nil {
+	m, err = l.presentChange(ctx, b, m)
+	if err != nil || m == nil {
 		return err
 	}
 	c, _, err := l.change(b, m)
@@ -260,7 +265,8 @@ func (l *backlogPass) truncateOwn(ctx context.Context, m *wal.Change) error {
 // commit ends a transaction. The last transaction of an earlier replay may have aborted after it moved the progress. In that case
 // the progress is moved back, and the backlog is read again.
 func (l *backlogPass) commit(ctx context.Context, end topology.LSN) error {
-	switch l.end = end; {
+	l.end = end
+	switch {
 	case !l.tx.touched:
 		if l.tx.apply && l.reshaper != nil {
 			l.emptyEnd = end
@@ -272,7 +278,8 @@ func (l *backlogPass) commit(ctx context.Context, end topology.LSN) error {
 	case end == l.applied:
 		has, err := l.session.Committed(ctx, l.tx.time, l.same)
 		if err == nil && !has {
-			if err = l.session.Rewind(ctx, l.backlog.Read); err == nil {
+			err = l.session.Rewind(ctx, l.backlog.Read)
+			if err == nil {
 				err = errAgain
 			}
 		}

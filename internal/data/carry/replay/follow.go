@@ -158,10 +158,12 @@ func (r *replay) compareWhole(tab *schema.Table) {
 // migration reads the target's tables for a relation, to compare them with the source's.
 func (r *replay) migration(ctx context.Context, f *relation) (m migration, err error) {
 	m = migration{relation: f, source: r.gap.Source, node: r.node, at: r.tx.time, confirmed: r.gap.Migrated || !r.tx.inGap}
-	if m.old, err = r.catalog(ctx, f.rel.Table); err != nil {
+	m.old, err = r.catalog(ctx, f.rel.Table)
+	if err != nil {
 		return m, err
 	}
-	if m.tab, err = r.catalog(ctx, f.now.Rel.Table); err != nil || m.tab == nil || m.tab.Named <= m.at || m.confirmed {
+	m.tab, err = r.catalog(ctx, f.now.Rel.Table)
+	if err != nil || m.tab == nil || m.tab.Named <= m.at || m.confirmed {
 		return m, err
 	}
 	// The target's catalog is read on the connection that applies changes, so these must finish first.

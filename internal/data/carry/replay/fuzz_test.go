@@ -49,7 +49,8 @@ func split(b []byte) [][]byte {
 	var out [][]byte
 	for len(b) >= 4 {
 		n := binary.BigEndian.Uint32(b)
-		if b = b[4:]; uint64(n) > uint64(len(b)) {
+		b = b[4:]
+		if uint64(n) > uint64(len(b)) {
 			break
 		}
 		out = append(out, b[:n:n])
@@ -151,7 +152,8 @@ func FuzzReplay(f *testing.F) {
 	// that were described so far.
 	var described, tx [][]byte
 	for _, m := range messages {
-		if tx = append(tx, m); wal.MsgKind(m[0]) == wal.MsgRelation {
+		tx = append(tx, m)
+		if wal.MsgKind(m[0]) == wal.MsgRelation {
 			described = append(described, m)
 		}
 		if wal.MsgKind(m[0]) == wal.MsgCommit {

@@ -49,7 +49,8 @@ func outline(c *wal.Change, visit func(Outline) bool) bool {
 		return visit(o)
 	}
 	for _, rel := range c.Truncated {
-		if o.Table = rel.Table; !visit(o) {
+		o.Table = rel.Table
+		if !visit(o) {
 			return false
 		}
 	}

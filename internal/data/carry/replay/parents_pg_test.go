@@ -69,7 +69,8 @@ func TestVerifyWaitsForLaterTables(t *testing.T) {
 	l := newLab(t, []string{usersAndOrders}, `insert into users values (1, 'a')`)
 	l.unsent("n2", `insert into users values (2, 'b'); insert into orders select i, 1 + (i % 1000 = 0)::int from generate_series(1, `+strconv.Itoa(orders)+`) i`)
 	report, err := l.verify(touching(orders, "orders"), touching(2, "users"))
-	if l.Must(err); report.Repaired != orders+1 {
+	l.Must(err)
+	if report.Repaired != orders+1 {
 		t.Errorf("%d rows repaired", report.Repaired)
 	}
 }

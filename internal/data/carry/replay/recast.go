@@ -79,7 +79,8 @@ func (l *backlogPass) presentChange(ctx context.Context, b *apply.Table, m *wal.
 	if err == nil && (takes || len(r.casts) > 0) {
 		own := *m
 		own.Raw, own.Old, own.New = nil, slices.Clone(m.Old), slices.Clone(m.New)
-		if err = r.cast(ctx, l.reshaper.conn, own.Old, own.New); err == nil {
+		err = r.cast(ctx, l.reshaper.conn, own.Old, own.New)
+		if err == nil {
 			m, err = r.takeRefused(ctx, l.reshaper, b, &own, invalid)
 		}
 	}
@@ -120,7 +121,8 @@ func readRetyped(ctx context.Context, conn *pgconn.PgConn, b *apply.Table, logge
 }
 
 func (r *retyped) readKey(ctx context.Context, conn *pgconn.PgConn, b *apply.Table) (err error) {
-	if r.table, err = schema.ReadTable(ctx, conn, b.Rel.Table); r.table != nil {
+	r.table, err = schema.ReadTable(ctx, conn, b.Rel.Table)
+	if r.table != nil {
 		r.key = r.table.KeyOn(b.KeyColumns())
 	}
 	return err

@@ -25,7 +25,8 @@ func (r *replay) record(ctx context.Context, m *wal.Change) error {
 	if m.Kind != wal.MsgInsert || !r.journaled() {
 		return nil
 	}
-	if r.recorded = true; !r.tx.inGap {
+	r.recorded = true
+	if !r.tx.inGap {
 		return nil
 	}
 	if err := r.enter(ctx); err != nil || !r.tx.apply {
@@ -64,7 +65,8 @@ func (r *replay) placeAsLogged(m migration) bool {
 	case !r.journaled():
 		return false
 	case r.tx.apply && m.asLogged():
-		if f.named = f.rel; f.migrated() {
+		f.named = f.rel
+		if f.migrated() {
 			r.compareWithoutKeys(f)
 		}
 		return true
@@ -78,7 +80,8 @@ func (r *replay) placeAsLogged(m migration) bool {
 // skipRelation skips changes that the target need not apply and that no longer match its table's definition.
 func (r *replay) skipRelation(f *relation) {
 	f.ignore()
-	if f.skipped = true; r.tx.inGap || r.touched.Tables[f.named.Table] != nil {
+	f.skipped = true
+	if r.tx.inGap || r.touched.Tables[f.named.Table] != nil {
 		r.compareWithoutKeys(f)
 	}
 }
@@ -137,7 +140,8 @@ func (r *replay) reviseKeys(ctx context.Context, s *apply.Session) error {
 		if tab != nil && !r.whole[name] && r.keysHold(tab) {
 			continue
 		}
-		if r.touched.Forget(name); tab != nil {
+		r.touched.Forget(name)
+		if tab != nil {
 			r.compareWhole(tab)
 		}
 	}

@@ -67,7 +67,8 @@ func TestRecordedMigrationsAreReplayed(t *testing.T) {
 			l.Exec("n3", `select pg_replication_origin_create('by_hand'), pg_replication_origin_session_setup('by_hand');
 				delete from goods where id = 9; delete from orders where id = 9; delete from swap where id = 1`)
 			found, err := l.verify(touched)
-			if l.Must(err); found.Differing != 3 {
+			l.Must(err)
+			if found.Differing != 3 {
 				t.Errorf("the comparison has found %+v, want 3 differing rows", found)
 			}
 		})

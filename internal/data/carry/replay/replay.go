@@ -40,7 +40,8 @@ func Replay(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap) 
 		if !errors.Is(err, errAgain) {
 			return report, touched, err
 		}
-		if stream, err = gap.Again(ctx); err != nil {
+		stream, err = gap.Again(ctx)
+		if err != nil {
 			return report, nil, err
 		}
 		if err := s.Forget(ctx); err != nil {
@@ -63,7 +64,8 @@ func pass(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap, re
 		// The target confirmed that commit in an earlier pass. If it changed no row, there is no commit timestamp to look for.
 		r.committed = func(context.Context, int64, int) (bool, error) { return true, nil }
 	}
-	if r.check, err = newCommitTimestampCheck(ctx, s, gap, known.complete); err != nil {
+	r.check, err = newCommitTimestampCheck(ctx, s, gap, known.complete)
+	if err != nil {
 		return nil, err
 	}
 	if gap.Books != nil {
@@ -402,7 +404,8 @@ func (r *replay) enter(ctx context.Context) error {
 // begin starts a transaction. If an earlier attempt ended at this one, it first checks whether the target
 // has really committed it.
 func (r *replay) begin(ctx context.Context) error {
-	if r.same++; r.tx.time != r.lastTime {
+	r.same++
+	if r.tx.time != r.lastTime {
 		r.same, r.lastTime = 1, r.tx.time
 	}
 	if r.tx.lsn == r.applied && !r.tx.certain {

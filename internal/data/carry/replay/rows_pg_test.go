@@ -78,7 +78,8 @@ func TestCompareRows(t *testing.T) {
 	if a, b := l.dump("n1", "t"), l.dump("n2", "t"); a != b {
 		t.Errorf("still different:\n%s\n\n%s", a, b)
 	}
-	if got, err = bykey.CompareRows(t.Context(), peers, set, barrier, bykey.Policy{}); err != nil || len(got) != 0 {
+	got, err = bykey.CompareRows(t.Context(), peers, set, barrier, bykey.Policy{})
+	if err != nil || len(got) != 0 {
 		t.Errorf("after the repair: %v, %v", got, err)
 	}
 }

@@ -77,7 +77,8 @@ func (a *commitTimestampCheck) admits(ctx context.Context, g Gap, xid uint32, ls
 		if err != nil || !known {
 			return true, err // the target has no earlier commit to compare with
 		}
-		if a.earlier, err = a.before(ctx, id, a.seen, since, db.NearXIDs); err != nil {
+		a.earlier, err = a.before(ctx, id, a.seen, since, db.NearXIDs)
+		if err != nil {
 			return false, err
 		}
 		a.complete = len(a.earlier) == 0
@@ -102,7 +103,8 @@ func (a *commitTimestampCheck) close(ctx context.Context, g Gap, last topology.L
 		if !known {
 			since = realTimeFloor
 		}
-		if a.earlier, err = a.before(ctx, a.next, a.seen, since, db.FarXIDs); err != nil {
+		a.earlier, err = a.before(ctx, a.next, a.seen, since, db.FarXIDs)
+		if err != nil {
 			return false, err
 		}
 		if !known && len(a.earlier) > 0 { // only the newest is certainly in the gap
@@ -137,7 +139,8 @@ func (a *commitTimestampCheck) explain(ctx context.Context, g Gap, left []commit
 	if err != nil {
 		return err
 	}
-	if left = append(some, left[first:]...); len(left) == 0 {
+	left = append(some, left[first:]...)
+	if len(left) == 0 {
 		return nil
 	}
 	carried, err := a.fromRecovery(ctx, left)

@@ -105,7 +105,8 @@ func TestUnblockKeepsRowsThatTheProviderGotLater(t *testing.T) {
 	l.Exec("n2", `update t set v = 'changed' where id = 2`)
 	found, err := l.unblock(t.Context())
 	l.Must(err)
-	if l.holds("n3", "t", "(0,old) (1,n3) (2,n3)"); found.Len() != 0 {
+	l.holds("n3", "t", "(0,old) (1,n3) (2,n3)")
+	if found.Len() != 0 {
 		t.Errorf("%d rows were removed", found.Len())
 	}
 }
@@ -178,7 +179,8 @@ func (l *lab) caughtUpUnblocking() *keyset.Touched {
 			if err != nil && ctx.Err() == nil {
 				l.Error(err)
 			}
-			if off, err = keyset.Merge([]*keyset.Touched{off, found}); err != nil {
+			off, err = keyset.Merge([]*keyset.Touched{off, found})
+			if err != nil {
 				l.Error(err)
 			}
 		}))

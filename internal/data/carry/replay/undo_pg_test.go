@@ -43,7 +43,8 @@ func (l *lab) wantSaved(want ...string) []gate.Saved {
 	for _, s := range saved {
 		got = append(got, fmt.Sprintf("%s %s %s %s", s.Node, s.Fate, s.Reason, bytes.Join(s.ValuesOf([]string{"id", "v"}), []byte(","))))
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		l.Errorf("saved %q, want %q", got, want)
 	}
 	return saved
@@ -57,7 +58,8 @@ func (l *lab) undoes(want string, saved []gate.Saved, dryRun bool) {
 	for _, u := range all {
 		got = append(got, u.Saved.Key[0]+" "+string(u.State))
 	}
-	if slices.Sort(got); strings.Join(got, ", ") != want {
+	slices.Sort(got)
+	if strings.Join(got, ", ") != want {
 		l.Errorf("undo: %q, want %s", got, want)
 	}
 }

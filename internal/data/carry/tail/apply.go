@@ -61,7 +61,8 @@ func (a *tailApplier) take(ctx context.Context, m *wal.Change) (err error) {
 		if len(a.changes) == 0 {
 			return nil
 		}
-		if a.Obstacle, err = a.intact.Try(ctx, m.Tx.EndLSN, m.Tx.Time, a.changes); err == nil && a.Obstacle == "" {
+		a.Obstacle, err = a.intact.Try(ctx, m.Tx.EndLSN, m.Tx.Time, a.changes)
+		if err == nil && a.Obstacle == "" {
 			a.Transactions++
 		}
 	case wal.MsgTruncate:

@@ -68,10 +68,12 @@ func (c *rowRemover) add(ctx context.Context, t *bykey.Compared, key keyset.Key,
 	if c.rows[t] == nil {
 		c.rows[t] = map[string]bool{}
 	}
-	if c.rows[t][key.Encode()] = true; c.count == 0 || at < c.since {
+	c.rows[t][key.Encode()] = true
+	if c.count == 0 || at < c.since {
 		c.since = at
 	}
-	if c.count++; c.count < clearedAtOnce {
+	c.count++
+	if c.count < clearedAtOnce {
 		return nil
 	}
 	return c.flush(ctx)

@@ -57,7 +57,8 @@ func (t *table) keys(m *wal.Change) (found, left keyset.Key) {
 	if m.New == nil {
 		return found, nil
 	}
-	if left, _ = t.bound.KeyOf(m.New); left == nil { // the key is an unchanged TOAST value
+	left, _ = t.bound.KeyOf(m.New)
+	if left == nil { // the key is an unchanged TOAST value
 		left = found
 	}
 	return found, left

@@ -35,7 +35,8 @@ func (n *rowCollector) add(t *table, m *wal.Change) {
 	set := n.sets[t.Table]
 	if set == nil {
 		set = &bykey.RowSet{Table: t.Table}
-		if n.sets[t.Table] = set; t.bound != nil {
+		n.sets[t.Table] = set
+		if t.bound != nil {
 			set.KeyColumns, n.known[set] = t.bound.KeyColumns(), map[string]bool{}
 		}
 	}

@@ -29,20 +29,23 @@ func (l Log) Save(ctx context.Context, span Span, to gate.Gate) (n Count, err er
 	bytes := 0
 	flush := func() error {
 		all := waiting
-		if waiting, bytes = waiting[:0], 0; len(all) == 0 {
+		waiting, bytes = waiting[:0], 0
+		if len(all) == 0 {
 			return nil
 		}
 		return to.Save(ctx, all)
 	}
 	err = l.changes(ctx, span, func(t *table, m *wal.Change) error {
-		if n.Changes++; m.Tx.CommitLSN != last.CommitLSN {
+		n.Changes++
+		if m.Tx.CommitLSN != last.CommitLSN {
 			n.Transactions, last = n.Transactions+1, m.Tx
 		}
 		for _, v := range t.versions(m) {
 			v.Node, v.Author, v.At, v.SavedAt, v.Reason = l.Node, l.Node, keyset.Time(m.Tx.Time), keyset.Time(now), string(conflict.LeftOut)
 			waiting = append(waiting, v)
 		}
-		if bytes += len(m.Raw) + savedOverhead; bytes < savedAtOnce {
+		bytes += len(m.Raw) + savedOverhead
+		if bytes < savedAtOnce {
 			return nil
 		}
 		return flush()
@@ -92,7 +95,8 @@ func (t *table) version(row, old wal.Tuple, fate gate.Fate) gate.Saved {
 	} else if keyless {
 		v.KeyColumns = v.Columns
 	}
-	if v.Compared, v.Key = v.Columns, (&keyset.Table{Whole: keyless}).KeyOf(v.ValuesOf(v.KeyColumns)); keyless {
+	v.Compared, v.Key = v.Columns, (&keyset.Table{Whole: keyless}).KeyOf(v.ValuesOf(v.KeyColumns))
+	if keyless {
 		v.Copies = 1
 	}
 	return v

@@ -135,7 +135,8 @@ func (r Resolution) BlocksApply(s Situation, node, lost string) (by keyset.Stamp
 	if d.Reason.Undecided() {
 		return keyset.Stamp{}, false
 	}
-	if by = d.By; d.Winner >= 0 {
+	by = d.By
+	if d.Winner >= 0 {
 		if d.By.Author == lost || !d.By.After(has.Stamp) {
 			return keyset.Stamp{}, false
 		}

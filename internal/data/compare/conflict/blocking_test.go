@@ -156,7 +156,8 @@ func TestYieldsToUniqueLosesNothing(t *testing.T) {
 			t.Fatalf("the provider has %+v, and %+v goes", theirs, had)
 		}
 		after := s
-		if after.Versions = slices.Clone(s.Versions); !s.Versions[0].Present {
+		after.Versions = slices.Clone(s.Versions)
+		if !s.Versions[0].Present {
 			after.Versions[0] = deleted(at(had.At+1, "n2")) // as the provider's log shows it
 		}
 		if d.Winner >= 0 {

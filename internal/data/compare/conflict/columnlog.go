@@ -49,7 +49,8 @@ type columnChange struct {
 
 // Received records a write that was replicated from another node.
 func (l *ColumnLog) Received(by keyset.Stamp) {
-	if l.latest = max(l.latest, by.At); !covers(l.had, by) {
+	l.latest = max(l.latest, by.At)
+	if !covers(l.had, by) {
 		others := slices.DeleteFunc(slices.Clone(l.had), func(s keyset.Stamp) bool { return s.Author == by.Author })
 		l.had = append(others, by) //nolint:gocritic // a copy on purpose
 	}

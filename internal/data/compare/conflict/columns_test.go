@@ -46,7 +46,8 @@ func newRowMesh(skews ...int64) *rowMesh {
 	m, born := &rowMesh{clock: 10_000}, keyset.Stamp{At: 10, Author: "n1"}
 	for i, skew := range skews {
 		n := &copyOfRow{name: fmt.Sprint("n", i+1), skew: skew, row: []string{"-", "-", "-", "-"}, stamp: born, log: &ColumnLog{}, waiting: map[string][]*update{}}
-		if n.log.Received(born); i == 0 {
+		n.log.Received(born)
+		if i == 0 {
 			n.log.Replaced(born)
 		}
 		m.nodes = append(m.nodes, n)
@@ -312,7 +313,8 @@ func TestADecisionOutlastsTheChangesBeforeIt(t *testing.T) {
 			}
 			decide(m)
 			c, big := m.write(2, 2), m.write(1, toasted)
-			if m.settle(); !slices.Equal(m.nodes[0].row, []string{"-", "2", c.row[2], big.row[toasted]}) {
+			m.settle()
+			if !slices.Equal(m.nodes[0].row, []string{"-", "2", c.row[2], big.row[toasted]}) {
 				t.Errorf("%s, equal before %t: %v", name, equal, m.nodes[0].row)
 			}
 		}

@@ -136,7 +136,8 @@ func (r Resolution) onEvidence(s Situation) Verdict {
 	}
 	winner := s.Versions[best]
 	deletion, deleted := r.deletion(s)
-	if deleted = deleted && (!winner.Dated() || deletion.beats(r.claim(s, best)) || s.deletedWithParent(winner, deletion.Stamp)); deleted {
+	deleted = deleted && (!winner.Dated() || deletion.beats(r.claim(s, best)) || s.deletedWithParent(winner, deletion.Stamp))
+	if deleted {
 		winner = Version{Stamp: deletion.Stamp}
 	} else {
 		winner.Stamp = winner.Write()

@@ -253,7 +253,8 @@ func drawSituation(t *rapid.T) Situation {
 func carriedOut(s Situation, d Verdict) []Version {
 	result := slices.Clone(s.Versions)
 	for _, i := range d.Losers {
-		if result[i] = (Version{}); d.Winner >= 0 {
+		result[i] = (Version{})
+		if d.Winner >= 0 {
 			result[i] = s.Versions[d.Winner]
 		}
 	}

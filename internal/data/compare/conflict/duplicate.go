@@ -36,7 +36,8 @@ const (
 // other's node, so "the later write wins" is the only policy that gives the same result on both. The result does not depend on
 // the order of a and b.
 func (r Resolution) Duel(a, b Rival) (aWins bool, why Reason, ask Question) {
-	switch why = ByPolicy; {
+	why = ByPolicy
+	switch {
 	case a.Kept != b.Kept:
 		aWins, why = a.Kept, Chosen
 	case a.Shared.Sequence != "" || b.Shared.Sequence != "":

@@ -119,7 +119,8 @@ func TestConfirm(t *testing.T) {
 		{of(AtLatest, "n1"), of(Exact, "n1"), false},
 	} {
 		both := []Version{c.own, c.other}
-		if Confirm(both); both[0].Dated() != c.dated {
+		Confirm(both)
+		if both[0].Dated() != c.dated {
 			t.Errorf("%+v beside %+v: dated is %v", c.own, c.other, !c.dated)
 		}
 	}

@@ -120,7 +120,8 @@ func (s Situation) sides() (own, theirs int, ok bool) {
 func (s Situation) amongSurvivors(own int) (best int, known bool) {
 	s.Versions, s.Names = slices.Delete(slices.Clone(s.Versions), own, own+1), slices.Delete(slices.Clone(s.Names), own, own+1)
 	d := LastUpdateWins.onEvidence(s)
-	if best = d.Winner; best >= own {
+	best = d.Winner
+	if best >= own {
 		best++
 	}
 	return best, best >= 0 && !d.Reason.Assumed()

@@ -31,10 +31,12 @@ func (b *branch) apply(c commit) bool {
 	if c.inserted && there {
 		return false
 	}
-	if b.had[c.At] = true; !there && !c.inserted {
+	b.had[c.At] = true
+	if !there && !c.inserted {
 		return true
 	}
-	if b.rows[c.key], b.log = c, append(b.log, c); c.deleted {
+	b.rows[c.key], b.log = c, append(b.log, c)
+	if c.deleted {
 		delete(b.rows, c.key)
 	}
 	return true

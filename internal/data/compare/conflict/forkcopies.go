@@ -30,7 +30,8 @@ func (f *Fork) sideCopies(side Side, lots []Version) (s sideCopies) {
 		s.all += lot.Copies()
 		switch {
 		case lot.Dated() && f.missed(side.Other(), lot.Stamp):
-			if s.own += lot.Copies(); lot.Stamp.After(s.last) {
+			s.own += lot.Copies()
+			if lot.Stamp.After(s.last) {
 				s.last = lot.Stamp
 			}
 		case lot.Dated() && f.missed(side, lot.Stamp):

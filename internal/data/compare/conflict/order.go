@@ -58,7 +58,8 @@ func (s Situation) followers(write keyset.Stamp) []keyset.Stamp {
 		for _, p := range proofs {
 			next := p.Later
 			if found[i] != p.Earlier {
-				if next = p.Earlier; !earlierOfOneAuthor(found[i], next, proofs) {
+				next = p.Earlier
+				if !earlierOfOneAuthor(found[i], next, proofs) {
 					continue
 				}
 			}

@@ -59,7 +59,8 @@ func TestOverwrittenWrites(t *testing.T) {
 		"one has another row":     {func(v *Version) { v.Inserted = stampOf("n2", 5) }, false},
 	} {
 		s := holding(b, b, a)
-		if c.change(&s.Versions[1]); s.Overwritten(last) != c.restored {
+		c.change(&s.Versions[1])
+		if s.Overwritten(last) != c.restored {
 			t.Errorf("%s: restored: %v", name, !c.restored)
 		}
 	}
@@ -82,7 +83,8 @@ func TestOverwrittenUpserts(t *testing.T) {
 		for i, node := range s.Names {
 			s.Versions[i].Inserted, s.Versions[i].Log = stampOf(node, int64(2+i)), nil
 		}
-		if c.change(&s.Versions[1]); s.Overwritten(last) != c.restored {
+		c.change(&s.Versions[1])
+		if s.Overwritten(last) != c.restored {
 			t.Errorf("%s: restored: %v", name, !c.restored)
 		}
 	}
@@ -107,7 +109,8 @@ func TestOverwrittenWritesOfAnOldRow(t *testing.T) {
 				s.Versions[i].Inserted = inserted
 			}
 			s.Versions[short].Inserted, s.Versions[short].LogSince = keyset.Stamp{}, 6
-			if c.change(&s.Versions[short]); s.Overwritten(last) != c.restored {
+			c.change(&s.Versions[short])
+			if s.Overwritten(last) != c.restored {
 				t.Errorf("%s, %s: restored: %v", s.Names[short], name, !c.restored)
 			}
 		}

@@ -26,7 +26,8 @@ type Parting struct {
 // explains reports whether the holder has had every version that differs from its own, and returns the holder's index. why is
 // OnlyChange if the WAL of the other nodes confirms this, and otherwise AssumedChange.
 func (p Parting) explains(s Situation) (holder int, why Reason, ok bool) {
-	if holder = slices.Index(s.Names, p.Holder); holder < 0 {
+	holder = slices.Index(s.Names, p.Holder)
+	if holder < 0 {
 		return 0, "", false
 	}
 	own := s.Versions[holder]

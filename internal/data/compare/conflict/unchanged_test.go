@@ -34,7 +34,8 @@ func TestTheReturnedNodesLogIsEvidence(t *testing.T) {
 		for key := range forkKeys {
 			var both [2]Version
 			for side, b := range h.sides {
-				if both[side] = b.version(key, logs[side]); rewrites[side] {
+				both[side] = b.version(key, logs[side])
+				if rewrites[side] {
 					both[side] = b.rewritten(key, logs[side], h.now()+2+int64(side))
 				}
 			}

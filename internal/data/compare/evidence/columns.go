@@ -90,7 +90,8 @@ func (r *reader) recordColumns(t *tableHistory, row uint64, old, now wal.Tuple) 
 			return now[i].Kind != wal.DatumUnchanged && (now[i].Kind != old[i].Kind || !bytes.Equal(now[i].Text, old[i].Text))
 		}))
 	}
-	if r.bytes += l.Size(); r.bytes > r.mostBytes {
+	r.bytes += l.Size()
+	if r.bytes > r.mostBytes {
 		r.shedColumns()
 	}
 }

@@ -20,7 +20,8 @@ func TestOldColumnsAreForgotten(t *testing.T) {
 	old, now := wal.Tuple{{Kind: wal.DatumNull}}, wal.Tuple{{Kind: wal.DatumText, Text: []byte(strings.Repeat("x", size))}}
 	for row := range rows {
 		r.tx = change{at: int64(row) + 1, author: r.author("n1")}
-		if r.recordColumns(table, uint64(row), old, now); r.bytes > r.mostBytes { //nolint:gosec // not negative
+		r.recordColumns(table, uint64(row), old, now)
+		if r.bytes > r.mostBytes { //nolint:gosec // not negative
 			t.Fatalf("%d bytes are kept after %d rows", r.bytes, row+1)
 		}
 	}

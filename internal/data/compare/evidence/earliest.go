@@ -55,7 +55,8 @@ func (h *History) commits(ctx context.Context, node string, from topology.LSN, c
 		if m.Kind != wal.MsgBegin || !counts(m.Tx.Origin) {
 			continue
 		}
-		if times = append(times, m.Tx.Time); len(times) == most {
+		times = append(times, m.Tx.Time)
+		if len(times) == most {
 			break
 		}
 	}

@@ -36,7 +36,8 @@ func TestVouch(t *testing.T) {
 			known.floors = map[uint32][]floor{7: {{kind: c.kind, xid: 500, at: 50}}}
 		}
 		v := conflict.Version{Present: true, Tuple: conflict.Tuple{Relation: 7, XID: c.xid}, Stamp: keyset.Stamp{At: c.at, Author: c.author}}
-		if known.checkTimestamp(&v); v.Dating != c.want || v.Stamp.At != c.bound {
+		known.checkTimestamp(&v)
+		if v.Dating != c.want || v.Stamp.At != c.bound {
 			t.Errorf("%s: %+v, want dating %d and time %d", name, v, c.want, c.bound)
 		}
 	}

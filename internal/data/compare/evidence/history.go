@@ -161,7 +161,8 @@ func (n Node) consult(ctx context.Context, tab *schema.Table, columns []schema.K
 		}
 		switch {
 		case columns == nil:
-			if v.LogSince = since; since != 0 {
+			v.LogSince = since
+			if since != 0 {
 				v.InsertsSince = max(since, t.removed+1)
 			}
 		case !legible:
@@ -212,7 +213,8 @@ func (h *History) changed(v *conflict.Version, c change, since int64) {
 		v.Rewritten, v.Partial = by.At != cmp.Or(v.RewrittenAt, v.Stamp.At), c.partial
 		v.Dating, v.Stamp = conflict.Exact, by
 	}
-	if v.LogSince = since; (v.Present || c.deleted) && c.born != 0 && !v.Loaded {
+	v.LogSince = since
+	if (v.Present || c.deleted) && c.born != 0 && !v.Loaded {
 		v.Inserted, v.Moved, v.Reinserted = keyset.Stamp{At: c.born, Author: h.authors[c.bornBy]}, c.moved, c.reborn
 	}
 }
@@ -236,7 +238,8 @@ func (h *History) table(id uint32) *tableHistory {
 func (h *History) note(t *tableHistory, row uint64, c change) {
 	before := len(t.last)
 	t.last[row] = c
-	if h.rows += len(t.last) - before; h.rows <= h.limit {
+	h.rows += len(t.last) - before
+	if h.rows <= h.limit {
 		return
 	}
 	for _, other := range h.tables {
@@ -249,7 +252,8 @@ func (h *History) note(t *tableHistory, row uint64, c change) {
 
 // restart forgets the changes to a table. After a TRUNCATE they no longer matter; otherwise the table is flagged as having gaps.
 func (h *History) restart(t *tableHistory, truncated *change) {
-	if h.rows -= len(t.last); len(t.last) > 0 {
+	h.rows -= len(t.last)
+	if len(t.last) > 0 {
 		t.last = map[uint64]change{}
 	}
 	h.orders, t.orders = h.orders-len(t.orders), nil

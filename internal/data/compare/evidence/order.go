@@ -40,7 +40,8 @@ func (c change) write() write { return write{c.at, c.author, c.unsent} }
 // record records a change to a row, and what its position in the WAL proves about the order of writes.
 func (r *reader) record(t *tableHistory, row uint64, c change) {
 	before, known := t.last[row]
-	if c.unsent = r.unsent; c.inserted {
+	c.unsent = r.unsent
+	if c.inserted {
 		c.original = !c.unsent && !c.reborn && !t.gaps
 	} else {
 		c.original = before.original && c.born == before.born

@@ -33,7 +33,8 @@ func TestWhatALogProves(t *testing.T) {
 			author, time, _ := strings.Cut(strings.TrimLeft(word, "+~"), ":")
 			c, known := table.last[0]
 			c.at, _ = strconv.ParseInt(time, 10, 64)
-			if c.author, c.inserted, r.unsent = r.author(author), word[0] == '+', strings.Contains(word, "~"); c.inserted {
+			c.author, c.inserted, r.unsent = r.author(author), word[0] == '+', strings.Contains(word, "~")
+			if c.inserted {
 				c.born, c.bornBy, c.reborn = c.at, c.author, known
 			}
 			r.record(table, 0, c)

@@ -34,7 +34,8 @@ type keyed struct {
 // readOn reads the WAL from where the last read ended up to the present.
 func (h *History) readOn(ctx context.Context, n Node, tail *collector) (err error) {
 	// Use a new session: identifying columns may need a commit and a slot, and the caller's session may be replaying a gap.
-	if n.Conn, err = h.connect(ctx); err != nil {
+	n.Conn, err = h.connect(ctx)
+	if err != nil {
 		return err
 	}
 	defer func() { _ = n.Conn.Close(context.WithoutCancel(ctx)) }() // the socket is closed whatever the error
@@ -92,7 +93,8 @@ func (r *reader) begin(ctx context.Context, tx wal.Transaction) error {
 		r.tx.author, r.unsent = r.author(db.Author(r.node.Authors, tx.Origin)), r.node.Authors[tx.Origin] == ""
 	}
 	r.repair = strings.HasPrefix(tx.Origin, db.RepairPrefix)
-	if r.follows = r.repair && tx.OriginLSN == db.RepairFollows; tx.Time == 0 {
+	r.follows = r.repair && tx.OriginLSN == db.RepairFollows
+	if tx.Time == 0 {
 		if err := r.lookUpTime(ctx, tx.XID); err != nil {
 			return err
 		}
@@ -118,7 +120,8 @@ func (r *reader) truncate(ctx context.Context, tables []*wal.Relation) error {
 	}
 	for _, rel := range tables {
 		t := r.described(rel)
-		if r.removal(t); r.tail != nil {
+		r.removal(t)
+		if r.tail != nil {
 			if err := r.identify(ctx, t); err != nil {
 				return err
 			}
@@ -132,7 +135,8 @@ func (r *reader) truncate(ctx context.Context, tables []*wal.Relation) error {
 // removal records the time of a change other than an INSERT. A repair carries the time of an earlier write, so its real time
 // is unknown.
 func (r *reader) removal(t *tableHistory) {
-	if t.removed = max(t.removed, r.tx.at); r.unsent || r.tx.at == 0 {
+	t.removed = max(t.removed, r.tx.at)
+	if r.unsent || r.tx.at == 0 {
 		t.removed = math.MaxInt64 - 1
 	}
 }
@@ -173,7 +177,8 @@ func (r *reader) row(t *tableHistory, m *wal.Change) {
 		return
 	}
 	c := r.tx
-	if c.deleted = old != nil && (key == nil || b.hash.of(old) != b.hash.of(key)); c.deleted {
+	c.deleted = old != nil && (key == nil || b.hash.of(old) != b.hash.of(key))
+	if c.deleted {
 		before := t.last[b.hash.of(old)]
 		c.born, c.bornBy, c.reborn = before.born, before.bornBy, before.reborn
 		r.record(t, b.hash.of(old), c)
@@ -192,7 +197,8 @@ func (r *reader) row(t *tableHistory, m *wal.Change) {
 	}
 	c.partial = slices.ContainsFunc(m.New, func(d wal.Datum) bool { return d.Kind == wal.DatumUnchanged })
 	before, used := t.last[id]
-	if c.born, c.bornBy, c.reborn = c.at, c.author, used || t.truncated != nil; !c.inserted && !c.moved {
+	c.born, c.bornBy, c.reborn = c.at, c.author, used || t.truncated != nil
+	if !c.inserted && !c.moved {
 		c.born, c.bornBy, c.moved, c.reborn = before.born, before.bornBy, before.moved, before.reborn
 	} else if before.born == c.at { // the same row is put back
 		c.reborn = before.reborn
@@ -210,7 +216,8 @@ func (r *reader) identify(ctx context.Context, t *tableHistory) error {
 	if err != nil {
 		return err
 	}
-	if t.name, t.identified, t.binding = now.Rel.Table, true, nil; b == nil || b.Key == nil {
+	t.name, t.identified, t.binding = now.Rel.Table, true, nil
+	if b == nil || b.Key == nil {
 		return nil
 	}
 	t.binding = &keyed{Binding: b, hash: newKeyHash(r.seed, b.Key)}

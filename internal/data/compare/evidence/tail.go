@@ -78,7 +78,8 @@ func (r *reader) collect(t *tableHistory, key keyset.Key, m *wal.Change) {
 	}
 	if c.sift != nil {
 		var keep bool
-		if key, keep = c.sift(r, t, key, m); !keep {
+		key, keep = c.sift(r, t, key, m)
+		if !keep {
 			return
 		}
 	}

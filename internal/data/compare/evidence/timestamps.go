@@ -77,7 +77,8 @@ func (n Node) CheckTimestamps(ctx context.Context, columns []schema.KeyColumn, k
 		if !v.Present {
 			continue
 		}
-		if c.checkTimestamp(v); columns != nil {
+		c.checkTimestamp(v)
+		if columns != nil {
 			noteSequence(c.sequences, columns, keys[i], v)
 		}
 	}
@@ -119,7 +120,8 @@ func (n Node) readCatalogs(ctx context.Context, versions []*conflict.Version) (c
 
 func (c catalogs) checkTimestamp(v *conflict.Version) {
 	if v.Stamp.At == keyset.Unknown {
-		if v.Dating = conflict.AtLatest; c.first != 0 {
+		v.Dating = conflict.AtLatest
+		if c.first != 0 {
 			v.Stamp.At = c.first
 		}
 		return
@@ -143,7 +145,8 @@ func (c catalogs) checkTimestamp(v *conflict.Version) {
 		case f.kind == restore && rewritten && f.xid == int64(v.Tuple.XID): // ALTER COLUMN TYPE has rebuilt the column's index
 		case f.kind == rewrite && c.remoteDDL:
 			// The rewrite may have the same stamp on all nodes, and have arrived after later writes.
-			if v.Dating = conflict.AtLatest; !local {
+			v.Dating = conflict.AtLatest
+			if !local {
 				v.RewrittenAt, v.Stamp.At = v.Stamp.At, keyset.Unknown
 			}
 			return

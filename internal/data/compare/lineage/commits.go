@@ -40,7 +40,8 @@ func (l *attempt) read(ctx context.Context) error {
 	oldest := slices.Min(slices.Collect(maps.Values(l.since)))
 	l.commits = map[string]engine.Commits{}
 	for _, p := range l.peers {
-		if l.commits[p.Name], err = l.back(ctx, p, func(c engine.Commits) bool { return wroteBefore(c, p.Name, oldest) }); err != nil {
+		l.commits[p.Name], err = l.back(ctx, p, func(c engine.Commits) bool { return wroteBefore(c, p.Name, oldest) })
+		if err != nil {
 			return err
 		}
 	}
@@ -125,7 +126,8 @@ func (l *attempt) locate(own engine.Commits) bool {
 		since := l.anchor.At
 		if l.Promoted() {
 			had := last(by(own, p.Name), func(c engine.Commit) bool { return c.XID < l.anchor.XID })
-			if since = had.At - disorder; had.XID == 0 {
+			since = had.At - disorder
+			if had.XID == 0 {
 				since = mine[0].At
 			}
 		}

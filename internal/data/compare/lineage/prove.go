@@ -129,7 +129,8 @@ func (l *attempt) run(ctx context.Context) (v verdict) {
 	}
 	for _, p := range l.peers {
 		for _, direction := range []func(context.Context, topology.NodeState) verdict{l.sent, l.received} {
-			if v = v.and(direction(ctx, p)); v.lacks != "" {
+			v = v.and(direction(ctx, p))
+			if v.lacks != "" {
 				return v
 			}
 		}

@@ -84,7 +84,8 @@ func (l *ledger) withUnsent(commits []time.Time) {
 	}
 	slices.Sort(unsent)
 	own := l.received[l.node]
-	if l.wrote = l.read; len(unsent) > 0 {
+	l.wrote = l.read
+	if len(unsent) > 0 {
 		l.wrote = min(l.wrote, unsent[0])
 	}
 	l.sent = times{floor: min(own.floor, l.wrote), at: slices.DeleteFunc(slices.Clone(own.at), func(at int64) bool {

@@ -43,7 +43,8 @@ func (m *Reconciliation) check(ctx context.Context) error {
 		if err != nil || len(hazards) == 0 {
 			return err
 		}
-		if m.list(hazards); m.Keep == "" {
+		m.list(hazards)
+		if m.Keep == "" {
 			return m.atRisk(len(hazards))
 		}
 		again = false
@@ -226,7 +227,8 @@ func (m *Reconciliation) forecast() {
 		if r.contested() {
 			p.Contested++
 		}
-		if m.report.Planned[table] = p; r.reason.Assumed() {
+		m.report.Planned[table] = p
+		if r.reason.Assumed() {
 			m.report.Assumed[table]++
 		}
 	}

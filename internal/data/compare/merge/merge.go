@@ -170,12 +170,14 @@ func (m *Reconciliation) Survey(ctx context.Context, seen topology.Observation) 
 
 // begin reads the information that all passes need.
 func (m *Reconciliation) begin(ctx context.Context) (err error) {
-	if m.unfollow(ctx); !m.DryRun {
+	m.unfollow(ctx)
+	if !m.DryRun {
 		if err := m.tryToFollow(ctx); err != nil {
 			return err
 		}
 	}
-	if m.since, err = m.committed(ctx); err != nil {
+	m.since, err = m.committed(ctx)
+	if err != nil {
 		return err
 	}
 	// Let the survivors catch up with each other first: the node is checked for what one survivor has applied from another.
@@ -202,13 +204,15 @@ func (m *Reconciliation) Apart(ctx context.Context) (err error) {
 	}
 	for range mostPasses {
 		began := time.Now()
-		if m.since, err = m.committed(ctx); err != nil {
+		m.since, err = m.committed(ctx)
+		if err != nil {
 			return err
 		}
 		if err := m.pass(ctx, false); err != nil {
 			return err
 		}
-		if m.reconciledUntil = m.since; time.Since(began) < quickPass {
+		m.reconciledUntil = m.since
+		if time.Since(began) < quickPass {
 			break
 		}
 	}

@@ -53,7 +53,8 @@ func (l *ledger) misdirected(t *evidence.TailTable) map[string]misdirectedRow {
 			row.right = applied(row.right, c)
 			row.wrong = row.right
 		}
-		if changed[id], out[id] = true, row; !tracked {
+		changed[id], out[id] = true, row
+		if !tracked {
 			delete(out, id)
 		}
 	}

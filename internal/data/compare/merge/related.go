@@ -237,7 +237,8 @@ func (m *Reconciliation) relate(ctx context.Context, table topology.TableName, f
 		if known[pair] {
 			continue
 		}
-		if known[pair], out = true, append(out, pair); m.rows[pair.found] == nil {
+		known[pair], out = true, append(out, pair)
+		if m.rows[pair.found] == nil {
 			spec.KeyColumns, spec.Keys = key.columns, append(spec.Keys, k)
 		}
 	}

@@ -42,7 +42,8 @@ func openReplacedRows(path string) (*replacedRows, error) {
 	}
 	f, err := appendTo(path, 0)
 	if errors.Is(err, fs.ErrNotExist) {
-		if f, err = os.CreateTemp(filepath.Dir(path), filepath.Base(path)); err == nil {
+		f, err = os.CreateTemp(filepath.Dir(path), filepath.Base(path))
+		if err == nil {
 			err = os.Remove(f.Name())
 		}
 	}
@@ -65,7 +66,8 @@ func appendTo(path string, flags int) (*os.File, error) {
 // keep appends rows, and returns when they are on the disk.
 func (r *replacedRows) keep(rows []bykey.Replaced) (err error) {
 	if r.file == nil {
-		if r.file, err = appendTo(r.File, os.O_CREATE); err != nil {
+		r.file, err = appendTo(r.File, os.O_CREATE)
+		if err != nil {
 			return err
 		}
 		if err := r.file.Chmod(0o600); err != nil {

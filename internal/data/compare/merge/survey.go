@@ -58,7 +58,8 @@ func (m *Reconciliation) compare(ctx context.Context, specs []rowsync.Spec, o ro
 	}
 	specs = slices.Clone(specs)
 	for i, s := range specs {
-		if specs[i].Omits = nil; s.Fork == nil {
+		specs[i].Omits = nil
+		if s.Fork == nil {
 			specs[i].Fork = m.fork(s.Name)
 		}
 	}
@@ -116,7 +117,8 @@ func (m *Reconciliation) found(set bykey.RowSet, d bykey.Divergence) {
 		m.left[id] = true
 		return
 	}
-	if m.rows[id] = r; d.Reason.Undecided() && len(m.doubts) < mostListed {
+	m.rows[id] = r
+	if d.Reason.Undecided() && len(m.doubts) < mostListed {
 		m.doubts[id] = bykey.Describe(d.Reason, d.Versions)
 		if d.Reason == conflict.SharedSequence && d.Problem != nil {
 			m.doubts[id] += ", because " + d.Problem.Error()

@@ -28,13 +28,15 @@ func (m *Reconciliation) readLedger(ctx context.Context) error {
 		return err
 	}
 	r.history = trail.Marked
-	if r.equal, err = m.Engine.EqualSince(ctx, r.self()); err != nil {
+	r.equal, err = m.Engine.EqualSince(ctx, r.self())
+	if err != nil {
 		return err
 	}
 	for ids, more := int64(fewestIDs), true; more && ids <= mostIDs; ids *= 8 {
 		more = false
 		for _, n := range m.seen.Nodes {
-			if r.commits[n.Name], err = m.Engine.Commits(ctx, n, ids); err != nil {
+			r.commits[n.Name], err = m.Engine.Commits(ctx, n, ids)
+			if err != nil {
 				return err
 			}
 			more = more || !r.commits[n.Name].Exhausted

@@ -32,7 +32,10 @@ func (all transactions) partial(rows map[rowID]*row, name func(rowID) Row) (out 
 		for _, id := range all[t] {
 			if r := rows[id]; r == nil || r.keeps(t.side) || !r.contested() && !r.chosen {
 				p.Kept++
-			} else if p.Lost++; p.Lost <= mostShown {
+				continue
+			}
+			p.Lost++
+			if p.Lost <= mostShown {
 				p.Rows = append(p.Rows, name(id))
 			}
 		}

@@ -43,7 +43,8 @@ func (m *Reconciliation) write(ctx context.Context, more []rowsync.Spec, last bo
 	}
 	maps.DeleteFunc(m.rows, func(id rowID, _ *row) bool { return !open[id] })
 	for i, t := range report.Tables {
-		if delete(m.behind, specs[i].Name); t.Method == rowsync.Multiset && t.Unsettled > 0 {
+		delete(m.behind, specs[i].Name)
+		if t.Method == rowsync.Multiset && t.Unsettled > 0 {
 			m.behind[specs[i].Name] = true
 		}
 	}
@@ -80,7 +81,8 @@ func (m *Reconciliation) toWrite() (out []rowsync.Spec) {
 func (m *Reconciliation) only(s rowsync.Spec, ids []rowID) rowsync.Spec {
 	key := m.keyOf(s.Name)
 	s.Fork, s.KeyColumns = m.fork(s.Name), key.columns
-	if s.Fork.Chosen = map[string]string{}; !key.whole {
+	s.Fork.Chosen = map[string]string{}
+	if !key.whole {
 		s.Filters = nil // the survey has applied them
 	}
 	slices.SortFunc(ids, rowID.compare)
@@ -133,7 +135,8 @@ func (m *Reconciliation) count(id rowID, set bykey.RowSet, d bykey.Divergence) {
 	if set.Whole || !m.judged(id, d, sidesOf(m.Node, d.Versions)).contested() {
 		return
 	}
-	if m.report.Contested++; len(m.report.Conflicts) < mostListed {
+	m.report.Contested++
+	if len(m.report.Conflicts) < mostListed {
 		m.report.Conflicts = append(m.report.Conflicts, rowsync.DifferenceOf(set.Table, d))
 	}
 }

@@ -41,7 +41,8 @@ func (m *Reconciliation) tryToFollow(ctx context.Context) (err error) {
 		limited, cancel := context.WithTimeout(ctx, limit)
 		m.written, err = m.follow(limited)
 		late := limited.Err() != nil
-		if cancel(); err == nil || !late {
+		cancel()
+		if err == nil || !late {
 			break
 		}
 		if err := m.nothingPrepared(ctx); err != nil {

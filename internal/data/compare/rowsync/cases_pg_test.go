@@ -221,7 +221,8 @@ func TestCap(t *testing.T) {
 	if got.Repaired != 5000 || got.Unexplored != 0 || got.Listed != 20 || r.Result != Equal || !r.Partial {
 		t.Errorf("after a repair: %s %+v", r.Result, got)
 	}
-	if r = p.compare(Options{}, table("t")); r.Result != Equal {
+	r = p.compare(Options{}, table("t"))
+	if r.Result != Equal {
 		t.Errorf("behind the repair: %s", r.Result)
 	}
 }
@@ -278,7 +279,8 @@ func TestHotRows(t *testing.T) {
 	}
 	p.exec("n2", `update t set v = 0 where id = 3`)
 	p.exec("n1", `update t set v = 0 where id = 3`)
-	if r = p.compare(Options{Barrier: hot, Rounds: 2}, table("t")); r.Result != Incomplete {
+	r = p.compare(Options{Barrier: hot, Rounds: 2}, table("t"))
+	if r.Result != Incomplete {
 		t.Errorf("with nothing but an unsettled row: %s", r.Result)
 	}
 }

@@ -59,7 +59,8 @@ func (r *run) scanTables(ctx context.Context, tables []Spec) (Report, []*job, er
 	jobs, err := r.prepare(ctx, tables)
 	if err == nil && slices.ContainsFunc(jobs, (*job).fit) {
 		// Wait for replication first: rows may be equal only because a change has not arrived yet.
-		if err = r.barrier(ctx); err == nil {
+		err = r.barrier(ctx)
+		if err == nil {
 			r.glance(ctx, jobs)
 			dropEqualKeys(ctx, jobs)
 			r.sift(ctx, jobs)
@@ -148,7 +149,8 @@ func (r *run) prepare(ctx context.Context, tables []Spec) ([]*job, error) {
 		if err := j.problem(j.define(ctx)); err != nil {
 			return jobs, err
 		}
-		if j.leaveAlone(); j.leave {
+		j.leaveAlone()
+		if j.leave {
 			continue
 		}
 		rows, _ := j.estimate()
@@ -164,7 +166,8 @@ func (j *job) leaveAlone() {
 		return
 	}
 	note := strings.Join(j.spec.Omits, ", ") + " is not replicated: its rows may differ on purpose"
-	if j.leave = j.opts.Purposeful; j.leave {
+	j.leave = j.opts.Purposeful
+	if j.leave {
 		note += ", so it is left alone"
 	}
 	j.report.Notes = append(j.report.Notes, note)
@@ -183,7 +186,8 @@ func (j *job) define(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if d, err = define(ctx, conn, j.spec.Name); err != nil {
+			d, err = define(ctx, conn, j.spec.Name)
+			if err != nil {
 				return fmt.Errorf("%s: %w", n.Name, err)
 			}
 		}

@@ -105,7 +105,8 @@ func (c *connSet) askAll(ctx context.Context, at int, statements []statement) ([
 		switch got := got.(type) {
 		case *pgconn.ResultReader:
 			r := got.Read()
-			if out[i] = r.Rows; r.Err != nil {
+			out[i] = r.Rows
+			if r.Err != nil {
 				out[i] = nil
 			}
 		case *pgconn.PipelineSync:

@@ -65,7 +65,8 @@ func together(jobs []*job) []*job {
 	var size int64
 	for i, j := range jobs {
 		_, bytes := j.estimate()
-		if size += bytes; size >= togetherBytes {
+		size += bytes
+		if size >= togetherBytes {
 			return jobs[:i+1]
 		}
 	}

@@ -149,11 +149,13 @@ func TestRepairsKeepForeignKeys(t *testing.T) {
 				if d.State == string(bykey.RowRepaired) {
 					continue
 				}
-				if refused = append(refused, strings.TrimPrefix(d.Table, "public.")+" "+d.Row+strings.Join(d.Key, " ")); !strings.Contains(d.Problem, c.why) {
+				refused = append(refused, strings.TrimPrefix(d.Table, "public.")+" "+d.Row+strings.Join(d.Key, " "))
+				if !strings.Contains(d.Problem, c.why) {
 					t.Errorf("%v: the problem is %q, want %q", d.Key, d.Problem, c.why)
 				}
 			}
-			if slices.Sort(refused); strings.Join(refused, ", ") != c.refused || (r.Result == Equal) != (c.refused == "") || r.Differing == 0 {
+			slices.Sort(refused)
+			if strings.Join(refused, ", ") != c.refused || (r.Result == Equal) != (c.refused == "") || r.Differing == 0 {
 				t.Errorf("%s, refused %q, want %q: %+v", r.Result, refused, c.refused, r.Differences)
 			}
 			if left := p.compare(Options{}, specs...); left.Differing != int64(len(refused)) {
@@ -275,7 +277,8 @@ func TestLargeRepairStopsScanning(t *testing.T) {
 	}
 	peers := p.peers()
 	repaired, before := repair(peers, 1), scanned(peers[1].Conn)
-	if repaired += repair(peers, 1+batches); repaired != 2*batches || before == "0" || scanned(peers[1].Conn) != before {
+	repaired += repair(peers, 1+batches)
+	if repaired != 2*batches || before == "0" || scanned(peers[1].Conn) != before {
 		t.Errorf("%d rows repaired; %s rows scanned for the first half, %s for all", repaired, before, scanned(peers[1].Conn))
 	}
 	p.hide(`insert into t values (75)`)

@@ -40,7 +40,8 @@ func (l Lookups) Query(ctx context.Context, node, sql string, rows [][][]byte) (
 		for i, row := range rows {
 			column[i] = pgtype.Text{String: string(row[c]), Valid: row[c] != nil}
 		}
-		if params[c], err = types.Encode(pgtype.TextArrayOID, pgtype.BinaryFormatCode, column, nil); err != nil {
+		params[c], err = types.Encode(pgtype.TextArrayOID, pgtype.BinaryFormatCode, column, nil)
+		if err != nil {
 			return nil, err
 		}
 	}

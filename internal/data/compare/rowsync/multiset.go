@@ -136,7 +136,8 @@ func (j *job) confirmCopies(ctx context.Context, before *reading) error {
 		}
 		var again []string
 		for _, id := range open {
-			if outlasted[id]++; !now.same(id, before) {
+			outlasted[id]++
+			if !now.same(id, before) {
 				outlasted[id] = 0
 			}
 			switch {
@@ -212,7 +213,8 @@ func (j *job) repairKeyless(ctx context.Context, set bykey.RowSet, before *readi
 		if r.Problem != nil {
 			d.Problem = r.Problem.Error()
 		}
-		if d.Reason = r.Reason; j.spec.Fork != nil && r.State != bykey.RowDiffers && after.differs(id) {
+		d.Reason = r.Reason
+		if j.spec.Fork != nil && r.State != bykey.RowDiffers && after.differs(id) {
 			d.State = string(bykey.RowUnsettled) // more copies have arrived since
 		}
 		if !j.postponeCopies(r, d) {

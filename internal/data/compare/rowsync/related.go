@@ -48,7 +48,8 @@ func (j *job) parentsFirst(ctx context.Context) error {
 // readParents reads, on one node, the foreign keys between the tables that may still differ.
 func (r *run) readParents(ctx context.Context, at int) error {
 	open := slices.DeleteFunc(slices.Clone(r.jobs), func(j *job) bool { return !j.fit() || j.equal || j.finished })
-	if r.parents = map[*job][]*job{}; len(open) < 2 {
+	r.parents = map[*job][]*job{}
+	if len(open) < 2 {
 		return nil
 	}
 	names := make([]topology.TableName, len(open))
@@ -134,7 +135,8 @@ func (r *run) repairDependent(ctx context.Context) error {
 				return err
 			}
 		}
-		if before = count; last {
+		before = count
+		if last {
 			return nil
 		}
 	}
@@ -149,7 +151,8 @@ func (r *run) repairTogether(ctx context.Context, some []portion, last bool) err
 	sets, tables := make([]bykey.RowSet, len(some)), make([]*job, len(some))
 	for i, p := range some {
 		sets[i], tables[i] = p.rowSet(p.keys), p.job
-		if sets[i].Fork = p.spec.Fork; p.report.Method == Multiset {
+		sets[i].Fork = p.spec.Fork
+		if p.report.Method == Multiset {
 			sets[i].Whole, sets[i].KeyColumns, sets[i].Columns = true, p.rels[0].columns, nil
 		}
 		own, err := p.peers(ctx)

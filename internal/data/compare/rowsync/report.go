@@ -167,7 +167,8 @@ func (r *Report) list(t *Table, d Difference, most int) {
 // end completes the report of a comparison that has ended with err.
 func (r *Report) end(err error) {
 	r.Seconds = time.Since(r.Started).Seconds()
-	if r.conclude(); err != nil && r.Result == Equal {
+	r.conclude()
+	if err != nil && r.Result == Equal {
 		r.Result = Incomplete
 	}
 }

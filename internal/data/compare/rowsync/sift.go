@@ -40,7 +40,8 @@ func (r *run) sift(ctx context.Context, jobs []*job) {
 	}
 	for rest := slices.Clone(all); len(rest) > 0; {
 		var some []portion
-		if some, rest = nextPortions(rest, siftBatch); siftPortions(ctx, some) != nil {
+		some, rest = nextPortions(rest, siftBatch)
+		if siftPortions(ctx, some) != nil {
 			return
 		}
 	}
@@ -62,7 +63,8 @@ func nextPortions(all []portion, most int) (some, rest []portion) {
 		p := all[0]
 		n := min(room, len(p.keys))
 		some, room = append(some, portion{p.job, p.keys[:n]}), room-n
-		if all[0].keys = p.keys[n:]; len(all[0].keys) == 0 {
+		all[0].keys = p.keys[n:]
+		if len(all[0].keys) == 0 {
 			all = all[1:]
 		}
 	}

@@ -36,7 +36,8 @@ func TestKeysAreSpelledAsInTheWAL(t *testing.T) {
 		want = append(want, fmt.Sprintf("public.%s [%s] n1:1 n2:1 differs", name, c.output))
 		spec := table(name)
 		scanned = append(scanned, spec)
-		if spec.KeyColumns, spec.Keys = []string{"k"}, []keyset.Key{{c.output}}; c.cast != "" {
+		spec.KeyColumns, spec.Keys = []string{"k"}, []keyset.Key{{c.output}}
+		if c.cast != "" {
 			spec.Keys = append(spec.Keys, keyset.Key{c.cast})
 		}
 		stored = append(stored, spec)

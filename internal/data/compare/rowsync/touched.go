@@ -140,7 +140,8 @@ func touchedReport(report Report, found bykey.Verified, mostListed int, err erro
 		t.Differing, t.Repaired = v.Differing, v.Repaired
 		report.Tables = append(report.Tables, t)
 	}
-	if report.end(err); len(report.Tables) == 0 && err == nil {
+	report.end(err)
+	if len(report.Tables) == 0 && err == nil {
 		report.Result = Equal // no touched row is on two nodes
 	}
 	return report

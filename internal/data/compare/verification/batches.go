@@ -29,7 +29,8 @@ func (v *Verifier) compareAll(ctx context.Context, obs topology.Observation) (mo
 	if err := b.applied(ctx); err != nil {
 		return false, err
 	}
-	if v.kept, err = v.o.Mesh.store().rejoin(ctx, b.group, v.kept); err != nil {
+	v.kept, err = v.o.Mesh.store().rejoin(ctx, b.group, v.kept)
+	if err != nil {
 		v.kept = nil
 		return false, err
 	}
@@ -61,7 +62,8 @@ func (b *batches) compare(ctx context.Context, sets []bykey.RowSet, first []cont
 	} else {
 		v.restoreLater(first)
 		ofMesh := b.late != nil || ctx.Err() != nil
-		if b.failure = cmp.Or(b.failure, v.failed(sets, err, ofMesh, on.broken())); ofMesh || on.broken() {
+		b.failure = cmp.Or(b.failure, v.failed(sets, err, ofMesh, on.broken()))
+		if ofMesh || on.broken() {
 			return false
 		}
 	}

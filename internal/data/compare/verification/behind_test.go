@@ -67,7 +67,8 @@ func (m busyMesh) insert(rows int, silent bool) {
 // pass lets time pass, in which replication works or stands.
 func (m busyMesh) pass(span time.Duration, replicating bool) {
 	for range span / time.Second {
-		if m.mu.Lock(); replicating {
+		m.mu.Lock()
+		if replicating {
 			m.replicate()
 		}
 		m.mu.Unlock()
@@ -89,7 +90,8 @@ func TestOnlyALimitLeavesTheComparisonBehind(t *testing.T) {
 			m.insert(60_000, false)
 			m.pass(20*time.Second, true)
 			m.insert(1, true)
-			if m.pass(20*time.Second, true); (m.differing() == 1) != (rate == 0) || m.verifier.Behind() != "" {
+			m.pass(20*time.Second, true)
+			if (m.differing() == 1) != (rate == 0) || m.verifier.Behind() != "" {
 				t.Errorf("at a rate of %d: %d rows differ, and it is behind because %q", rate, m.differing(), m.verifier.Behind())
 			}
 			m.pass(40*time.Second, true)
@@ -108,10 +110,12 @@ func TestRowsBeyondTheRoomAreComparedWithTheirTable(t *testing.T) {
 		for job := 1; job <= 2; job++ {
 			m.insert(1, true)
 			m.insert(9, false)
-			if m.pass(5*time.Minute, false); m.whole.Behind() != "" || len(m.whole.Owed()) != 1 {
+			m.pass(5*time.Minute, false)
+			if m.whole.Behind() != "" || len(m.whole.Owed()) != 1 {
 				t.Fatalf("job %d is not applied yet: behind because %q, owed %v", job, m.whole.Behind(), m.whole.Owed())
 			}
-			if m.pass(15*time.Second, true); m.differing() != job || len(m.whole.Owed()) > 0 {
+			m.pass(15*time.Second, true)
+			if m.differing() != job || len(m.whole.Owed()) > 0 {
 				t.Fatalf("job %d: %d rows differ, owed %v", job, m.differing(), m.whole.Owed())
 			}
 		}
@@ -123,10 +127,12 @@ func TestASlowScanIsBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := runBusy(t, 0, 9, 2*time.Minute)
 		m.insert(10, false)
-		if m.pass(90*time.Second, true); !strings.Contains(m.whole.Behind(), "public.bulk is compared whole, because "+bykey.TooMany) {
+		m.pass(90*time.Second, true)
+		if !strings.Contains(m.whole.Behind(), "public.bulk is compared whole, because "+bykey.TooMany) {
 			t.Errorf("during the scan it is behind because %q", m.whole.Behind())
 		}
-		if m.pass(time.Minute, true); m.whole.Behind() != "" {
+		m.pass(time.Minute, true)
+		if m.whole.Behind() != "" {
 			t.Errorf("after the scan it is behind because %q", m.whole.Behind())
 		}
 	})

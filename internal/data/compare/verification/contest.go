@@ -147,7 +147,8 @@ func (c *contests) note(l bykey.Logged, by keyset.Stamp, unsent bool) {
 		})
 		last = lastWrite{by, l.Kind != wal.MsgDelete}
 	}
-	if c.newest[0][id] = last; len(c.newest[0]) >= mostRemembered {
+	c.newest[0][id] = last
+	if len(c.newest[0]) >= mostRemembered {
 		c.ageLocked()
 	}
 }
@@ -161,7 +162,8 @@ func (c *contests) cross(l bykey.Logged, id uint64, later lastWrite) {
 		c.crossed[id] = time.Now()
 	}
 	c.change(l.Table, l.KeyColumns, l.Key, true, func(row *contest) {
-		if row.crossed, row.overwritten = true, 0; later.Author == c.node && later.stored {
+		row.crossed, row.overwritten = true, 0
+		if later.Author == c.node && later.stored {
 			row.overwritten = later.At
 		}
 	})
@@ -206,7 +208,8 @@ func (c *contests) change(table topology.TableName, columns []string, key []byte
 		if !add || c.rows >= mostContested {
 			return
 		}
-		if c.rows++; t == nil {
+		c.rows++
+		if t == nil {
 			t = &contestedTable{columns: columns, rows: map[string]contest{}}
 			c.tables[table] = t
 		}
@@ -270,10 +273,12 @@ func (c *contests) pick(most int, choose func(*contest) (picked, stays bool)) (o
 		t, tables := c.tables[name], len(names)-i
 		c.rows -= len(t.rows)
 		picked := t.pick(name, (most+tables-1)/tables, choose)
-		if c.rows += len(t.rows); len(t.rows) == 0 {
+		c.rows += len(t.rows)
+		if len(t.rows) == 0 {
 			delete(c.tables, name)
 		}
-		if most -= len(picked.Keys); len(picked.Keys) > 0 {
+		most -= len(picked.Keys)
+		if len(picked.Keys) > 0 {
 			out = append(out, picked)
 		}
 	}
@@ -287,7 +292,8 @@ func (t *contestedTable) pick(name topology.TableName, most int, choose func(*co
 			break
 		}
 		picked, stays := choose(&row)
-		if t.rows[id] = row; !stays {
+		t.rows[id] = row
+		if !stays {
 			delete(t.rows, id)
 		}
 		if !picked {

@@ -91,7 +91,8 @@ func (*oneRowLog) Close(context.Context) error { return nil }
 func (w *oneRowLog) Await(_ context.Context, until topology.LSN) error {
 	for ; w.read < until; w.read++ {
 		l := logged("account", "a", w.of.log[w.read])
-		if w.seen(l); l.Tx.Origin == "" {
+		w.seen(l)
+		if l.Tx.Origin == "" {
 			w.Note(l.Table, l.KeyColumns, keyset.Key{"a"}, bykey.Wrote{})
 		}
 	}
@@ -129,10 +130,12 @@ func TestARestartForgetsNoOverwrittenWrite(t *testing.T) {
 			m.log, m.answer.State, m.restores = append(m.log, m.arriving...), bykey.RowRepaired, nil
 			m.log, m.arriving = append(m.log, "r2@7"), nil
 			v = m.start()
-			if m.rounds(v, 2); len(m.restores) != 1 || m.restores[0] != 9 {
+			m.rounds(v, 2)
+			if len(m.restores) != 1 || m.restores[0] != 9 {
 				t.Errorf("a restart after %d rounds: the writes at %v are put back, want that at 9", before, m.restores)
 			}
-			if v = m.start(); v.contests.waiting() != 0 || v.Place() != topology.LSN(len(m.log)) {
+			v = m.start()
+			if v.contests.waiting() != 0 || v.Place() != topology.LSN(len(m.log)) {
 				t.Errorf("a restart after %d rounds: in the end %s is saved", before, m.file)
 			}
 		})
@@ -147,7 +150,8 @@ func TestAnUnreadableHistoryIsNotAwaitedForEver(t *testing.T) {
 		v := m.start()
 		m.rounds(v, 1)
 		m.log = append(m.log, "u1@9", "u2@7")
-		if m.rounds(v, 2*mostUnread); len(m.restores) != mostUnread {
+		m.rounds(v, 2*mostUnread)
+		if len(m.restores) != mostUnread {
 			t.Errorf("%d attempts, want %d", len(m.restores), mostUnread)
 		}
 	})

@@ -107,7 +107,8 @@ func (l *Ledger) Learn(d Difference) bool {
 func (l *Ledger) Unlearn(r Row, at time.Time) {
 	l.mu.Lock()
 	d, known := l.rows[r.id()]
-	if known = known && d.seen.Before(at); known {
+	known = known && d.seen.Before(at)
+	if known {
 		delete(l.rows, r.id())
 	}
 	l.mu.Unlock()
@@ -157,7 +158,8 @@ func (l *Ledger) repaired(row Row, versions []bykey.RowVersion, how bykey.Wrote,
 func (l *Ledger) same(id string, read time.Time) {
 	l.mu.Lock()
 	d, known := l.rows[id]
-	if known = known && !d.seen.After(read); known {
+	known = known && !d.seen.After(read)
+	if known {
 		delete(l.rows, id)
 	}
 	l.mu.Unlock()

@@ -30,7 +30,8 @@ func (o *Once) Compare(ctx context.Context, name topology.TableName) (differing 
 		return 0, err
 	}
 	opts := rowsync.Options{Cluster: o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Barrier: o.replicated.group.Barrier}
-	if differing, err = o.run(ctx, spec, opts); err != nil || differing == 0 {
+	differing, err = o.run(ctx, spec, opts)
+	if err != nil || differing == 0 {
 		return 0, err
 	}
 	if err := o.Mesh.confirm(ctx, spec); err != nil {
@@ -42,7 +43,8 @@ func (o *Once) Compare(ctx context.Context, name topology.TableName) (differing 
 	}
 	opts.Repair, opts.Pause, opts.Guard = true, 0, func(ctx context.Context) error { return o.Mesh.confirm(ctx, spec) }
 	left := differing
-	if err = o.Mesh.admit(ctx, spec); err == nil {
+	err = o.Mesh.admit(ctx, spec)
+	if err == nil {
 		left, err = o.run(ctx, spec, opts)
 	}
 	if permit.Withheld(err) {
@@ -63,7 +65,8 @@ func (o *Once) spec(ctx context.Context, name topology.TableName) (_ rowsync.Spe
 	}
 	spec, known := o.replicated.specs[name]
 	if o.replicated.stale() || spec.Problem != "" || leftOut(spec, known) != "" {
-		if o.replicated, err = o.Mesh.read(ctx, obs); err != nil {
+		o.replicated, err = o.Mesh.read(ctx, obs)
+		if err != nil {
 			o.replicated = replicated{}
 			return spec, false, err
 		}

@@ -38,7 +38,8 @@ func (m Mesh) partOf(obs topology.Observation) (best part, ok bool) {
 		if i < 0 {
 			i, parts = len(parts), append(parts, part{lacks: lacks})
 		}
-		if parts[i].nodes = append(parts[i].nodes, n.Name); len(parts[i].nodes) > len(best.nodes) {
+		parts[i].nodes = append(parts[i].nodes, n.Name)
+		if len(parts[i].nodes) > len(best.nodes) {
 			best = parts[i]
 		}
 	}

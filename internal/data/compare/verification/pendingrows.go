@@ -160,11 +160,13 @@ func (v *Verifier) compareSets(ctx context.Context, on sessions, sets []bykey.Ro
 		left, withheld := found[i], false
 		if v.o.Repair && failure == nil {
 			left, failure = v.repair(ctx, on, set, found[i], applied)
-			if withheld = permit.Withheld(failure); withheld { // the rows are listed as differing, and retried later
+			withheld = permit.Withheld(failure)
+			if withheld { // the rows are listed as differing, and retried later
 				failure = nil
 			}
 		}
-		if v.recordResults(set, left, began); withheld {
+		v.recordResults(set, left, began)
+		if withheld {
 			v.o.Ledger.noteClean(set.Table, false) // another agent may just have repaired them
 		}
 	}
@@ -208,7 +210,8 @@ func (v *Verifier) announce(set bykey.RowSet, rows []bykey.Divergence, began tim
 		if d.State != bykey.RowRepaired {
 			continue
 		}
-		if repaired++; repaired <= mostAnnounced {
+		repaired++
+		if repaired <= mostAnnounced {
 			how := wroteAt(set, slices.IndexFunc(set.Keys, func(key keyset.Key) bool { return slices.Equal(key, d.Key) }))
 			v.o.Ledger.repaired(Row{Table: set.Table, Columns: set.KeyColumns, Key: d.Key}, d.Versions, how, began)
 		}

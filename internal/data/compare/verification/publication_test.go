@@ -56,7 +56,8 @@ func TestAPublicationThatIsAddedLater(t *testing.T) {
 	must(nodes.Exec(ctx, "n1", `select pg_create_logical_replication_slot('held', 'pgoutput')`))
 	var obs topology.Observation
 	pgtest.Eventually(t, time.Minute, "the providers", func() error {
-		if obs = e.ObserveAll(ctx); !obs.ProvidersKnown() {
+		obs = e.ObserveAll(ctx)
+		if !obs.ProvidersKnown() {
 			return fmt.Errorf("not known in %+v", obs)
 		}
 		return nil

@@ -20,7 +20,8 @@ func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 	obs, obstacle := v.o.Mesh.Last()
 	if v.writes != nil && v.writes.Err() != nil {
 		v.o.Log.Info("the log is read again from where all was compared", "node", v.o.Node, "error", v.writes.Err())
-		if v.undecodable = postgres.Is(v.writes.Err(), "42704"); v.undecodable {
+		v.undecodable = postgres.Is(v.writes.Err(), "42704")
+		if v.undecodable {
 			v.replicated.at = time.Time{} // the publication may have been dropped
 		}
 		v.close(ctx)
@@ -88,7 +89,8 @@ func (v *Verifier) next(ctx context.Context) error {
 // readOn waits until the WAL has been read up to the present.
 func (v *Verifier) readOn(ctx context.Context) (now cut, err error) {
 	now.at = time.Now()
-	if now.end, err = v.o.Mesh.Engine.FlushedLSN(ctx, v.o.Node); err != nil || now.end == v.cut.end {
+	now.end, err = v.o.Mesh.Engine.FlushedLSN(ctx, v.o.Node)
+	if err != nil || now.end == v.cut.end {
 		return now, err
 	}
 	return now, v.within(ctx, "its log is not decoded up to the present", func(ctx context.Context) error { return v.writes.Await(ctx, now.end) })
@@ -246,7 +248,8 @@ func (v *Verifier) refresh(ctx context.Context, obs topology.Observation) error 
 		return err
 	}
 	v.replicated = now
-	if v.stale = v.writes != nil && !slices.Equal(publications, v.publications); v.stale {
+	v.stale = v.writes != nil && !slices.Equal(publications, v.publications)
+	if v.stale {
 		return nil // compare a new table in full only once its writes are followed, or some would be missed
 	}
 	v.publications = publications

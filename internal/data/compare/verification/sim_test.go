@@ -372,7 +372,8 @@ func (s *sim) row(n *simNode) simRow {
 func (s *sim) change(n *simNode) simChange {
 	c := simChange{kind: simInsert, simRow: s.row(n), value: s.value(), extra: s.value()}
 	if _, has := n.rows[c.simRow]; has {
-		switch c.kind = simUpdate; s.rnd.IntN(12) {
+		c.kind = simUpdate
+		switch s.rnd.IntN(12) {
 		case 0, 1:
 			c.kind = simDelete
 		case 2:
@@ -445,7 +446,8 @@ func (s *sim) dropOne() {
 			time.AfterFunc(time.Duration(10+i)*time.Minute, func() {
 				s.mu.Lock()
 				defer s.mu.Unlock()
-				if s.drop(table, n); i == len(s.nodes)-1 {
+				s.drop(table, n)
+				if i == len(s.nodes)-1 {
 					s.old = topology.TableName{}
 				}
 			})

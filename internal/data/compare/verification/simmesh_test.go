@@ -244,7 +244,8 @@ func (n *simNode) crash() {
 	n.crashes++
 	back := map[*simStream]*simTx{}
 	for _, u := range slices.Backward(n.unflushed) {
-		if back[u.of] = n.touched[u.row]; u.had == nil {
+		back[u.of] = n.touched[u.row]
+		if u.had == nil {
 			delete(n.rows, u.row)
 		} else {
 			n.rows[u.row] = *u.had

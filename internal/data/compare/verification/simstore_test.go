@@ -110,7 +110,8 @@ func (s simStore) observe() (obs topology.Observation, obstacle string) {
 		for _, from := range slices.Sorted(maps.Keys(n.streams)) {
 			state.Subscriptions = append(state.Subscriptions, topology.Subscription{Provider: from, Origin: from, Enabled: true})
 		}
-		if obs.Nodes = append(obs.Nodes, state); !n.up {
+		obs.Nodes = append(obs.Nodes, state)
+		if !n.up {
 			obstacle = "not all nodes can be read"
 		}
 	}

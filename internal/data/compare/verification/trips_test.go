@@ -53,7 +53,8 @@ func TestRoundOfManyTables(t *testing.T) {
 	t.Cleanup(e.Close)
 	var obs topology.Observation
 	pgtest.Eventually(t, time.Minute, "the providers", func() error {
-		if obs = e.ObserveAll(ctx); !obs.ProvidersKnown() {
+		obs = e.ObserveAll(ctx)
+		if !obs.ProvidersKnown() {
 			return fmt.Errorf("not known in %+v", obs)
 		}
 		return nil
@@ -79,7 +80,8 @@ func TestRoundOfManyTables(t *testing.T) {
 	few := func() error { // a barrier takes more round trips on a busy machine
 		compared, got, err := round()
 		must(err)
-		if t.Log(got, "round trips"); compared != tables || got > most {
+		t.Log(got, "round trips")
+		if compared != tables || got > most {
 			return fmt.Errorf("%d rows were compared in %d round trips, want %d in %d at most", compared, got, tables, most)
 		}
 		return nil

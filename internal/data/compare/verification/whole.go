@@ -166,7 +166,8 @@ func (w *Whole) Owe(table topology.TableName, why string) {
 			i = len(t.Owed)
 			t.Owed = append(t.Owed, Owed{Table: table})
 		}
-		if t.Owed[i].Why, t.Owed[i].At = why, time.Now().UTC(); why == bykey.TooMany {
+		t.Owed[i].Why, t.Owed[i].At = why, time.Now().UTC()
+		if why == bykey.TooMany {
 			w.bulk.add(t.Owed[i])
 		}
 	})

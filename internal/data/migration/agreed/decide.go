@@ -103,7 +103,8 @@ func (m *Memory) Decide(q Question) (d Decision) {
 		}
 		d.Unfinished = d.Unfinished || slices.ContainsFunc(r.Marks, func(s mark.Schema) bool { return slices.Contains(q.Sound, s.Peer) })
 		w, left := m.workOf(origin, q)
-		if d.Left = append(d.Left, left...); len(w.Targets) > 0 {
+		d.Left = append(d.Left, left...)
+		if len(w.Targets) > 0 {
 			d.Works = append(d.Works, w)
 		}
 	}

@@ -43,7 +43,8 @@ func question(moment string) agreed.Question {
 		if strings.HasPrefix(tables, "*") {
 			r.Schema.Database = "another"
 		}
-		if q.Now[node] = r; !strings.HasPrefix(tables, "?") {
+		q.Now[node] = r
+		if !strings.HasPrefix(tables, "?") {
 			q.Sound = append(q.Sound, node)
 		}
 	}
@@ -89,7 +90,8 @@ func TestDecide(t *testing.T) {
 			m, err := agreed.Open(file)
 			q := question(moment)
 			m.Learn(q.Now)
-			if d = m.Decide(q); err != nil || m.Save(file) != nil {
+			d = m.Decide(q)
+			if err != nil || m.Save(file) != nil {
 				t.Fatal(c.name, err)
 			}
 		}
@@ -156,7 +158,8 @@ func TestMinorChangesAreNotLeft(t *testing.T) {
 		if got := summary(m.Decide(q)); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
-		if q.Confirmed = true; len(m.Decide(q).Left) == 0 {
+		q.Confirmed = true
+		if len(m.Decide(q).Left) == 0 {
 			t.Errorf("%s: an operator is not told", c.name)
 		}
 	}

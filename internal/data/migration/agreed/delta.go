@@ -72,7 +72,8 @@ func (e *delta) apply(full *catalog.Snapshot) *catalog.Snapshot {
 	}
 	var objects []*catalog.Object
 	for _, p := range e.Segments {
-		if objects = append(objects, full.Objects[p.From:p.To]...); p.Object != nil {
+		objects = append(objects, full.Objects[p.From:p.To]...)
+		if p.Object != nil {
 			objects = append(objects, p.Object)
 		}
 	}

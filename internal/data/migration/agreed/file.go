@@ -56,7 +56,8 @@ func Open(path string) (*Memory, error) {
 		whole := slices.ContainsFunc(s.Bases, func(o storedBase) bool { return o.Node == b.Peer && o.Peer == b.Node })
 		var schema, seen *catalog.Snapshot
 		if b.Schema >= 0 && b.Schema < len(s.Schemas) {
-			if schema = b.Delta.apply(s.Schemas[b.Schema]); b.Seen != nil {
+			schema = b.Delta.apply(s.Schemas[b.Schema])
+			if b.Seen != nil {
 				seen = b.Seen.apply(s.Schemas[b.Schema])
 			}
 		}
@@ -118,7 +119,8 @@ func (m *Memory) encode() ([]byte, error) {
 		g := fullSnapshots[b.schema.Database]
 		if g == nil {
 			var err error
-			if g, err = m.fullSnapshots[b.schema.Database].reuseOrReplace(b.schema); err != nil {
+			g, err = m.fullSnapshots[b.schema.Database].reuseOrReplace(b.schema)
+			if err != nil {
 				return nil, err
 			}
 			fullSnapshots[b.schema.Database], order, packed = g, append(order, g), append(packed, g.packed...)

@@ -67,7 +67,8 @@ func (g graph) addNeeds() {
 		if o.Kind == Attachment {
 			parent = g.object(o.attachedTo)
 		}
-		if o.Needs = nil; parent != nil {
+		o.Needs = nil
+		if parent != nil {
 			o.Needs = []ID{parent.ID}
 		}
 	}
@@ -89,7 +90,8 @@ func (g graph) dependent(d dependency) *Object {
 	o := g.objects[d.of]
 	switch {
 	case o == nil && slices.Contains([]uint32{classOfRelations, classOfDefaults, classOfRules}, d.of.Class):
-		if o = g.object(d.of); o != nil && (o.Kind == Extension || o.Kind == Table) {
+		o = g.object(d.of)
+		if o != nil && (o.Kind == Extension || o.Kind == Table) {
 			return nil
 		}
 	case o != nil && o.Kind == Sequence && d.how == 'a':

@@ -52,7 +52,8 @@ func read(ctx context.Context, conn *pgconn.PgConn, earlier *Snapshot) (*Snapsho
 	if last != nil && last.whole.Sign == s.Sign {
 		return last.whole, nil
 	}
-	if got, err = selected(ctx, conn, relationStampsQuery(), namesQuery()); err != nil {
+	got, err = selected(ctx, conn, relationStampsQuery(), namesQuery())
+	if err != nil {
 		return nil, err
 	}
 	var p parser
@@ -61,7 +62,8 @@ func read(ctx context.Context, conn *pgconn.PgConn, earlier *Snapshot) (*Snapsho
 	// The pg_get_*def functions see the current catalogs, not the transaction's snapshot. So read the schema's hash again
 	// afterwards, to detect concurrent DDL.
 	queries := slices.Concat([]string{commentsQuery, dependenciesQuery}, objectQueries(stale))
-	if got, err = selected(ctx, conn, append(queries, "COMMIT", localSettings()+"SELECT "+Sign())...); err != nil {
+	got, err = selected(ctx, conn, append(queries, "COMMIT", localSettings()+"SELECT "+Sign())...)
+	if err != nil {
 		return nil, err
 	}
 	if s.Sign != string(got[len(queries)].Rows[0][0]) {
@@ -99,7 +101,8 @@ func hitConcurrentDDL(err error) bool {
 
 func parseServer(server, sign [][]byte) (s *Snapshot, err error) {
 	s = &Snapshot{Database: string(server[0]), Sign: string(sign[0])}
-	if s.Major, err = strconv.Atoi(string(server[1])); err == nil && server[2] != nil {
+	s.Major, err = strconv.Atoi(string(server[1]))
+	if err == nil && server[2] != nil {
 		err = json.Unmarshal(server[2], &s.DefaultGrantees)
 	}
 	return s, err
@@ -141,7 +144,8 @@ func (p *parser) addComments(s *Snapshot, rows db.Rows) {
 		if text := comments[o.ID]; text != o.Settings[Comment] && o.Kind != Other {
 			settings := map[Setting]string{}
 			maps.Copy(settings, o.Settings)
-			if settings[Comment], o.Settings = text, settings; text == "" {
+			settings[Comment], o.Settings = text, settings
+			if text == "" {
 				delete(settings, Comment)
 			}
 		}

@@ -22,7 +22,8 @@ func (p *planner) build(m *match) {
 			m.stage = Build
 			return
 		}
-		if plain.SQL[0] += " NOT VALID"; !table.isMade() && !p.isBeingAttached(table) {
+		plain.SQL[0] += " NOT VALID"
+		if !table.isMade() && !p.isBeingAttached(table) {
 			plain.Stage, m.stage = Build, Build // rows that are still being replicated may violate it
 		}
 	case m.stage == Shape && (table.isMade() || p.isBeingAttached(table) || p.isUrgentKey(m)) && !p.ready[m] && p.leftOver(m) == "":

@@ -72,7 +72,8 @@ func (p *planner) addColumn(m *match) (notNull bool) {
 	c.Varies = p.varies(m, c.Fill)
 	c.SQL = []string{"ALTER TABLE " + m.up.ref() + " ADD COLUMN " + m.ref() + " " + m.want.Definition}
 	if c.Fill != "" {
-		if c.SQL[0] += " DEFAULT " + c.Fill; m.want.Settings[catalog.NotNull] != "" {
+		c.SQL[0] += " DEFAULT " + c.Fill
+		if m.want.Settings[catalog.NotNull] != "" {
 			c.SQL[0] += p.notNullName(m) + " NOT NULL"
 		}
 		c.SQL = append(c.SQL, m.altering()+" DROP DEFAULT")

@@ -240,7 +240,8 @@ func (p *planner) creating(m *match) []string {
 	case catalog.Policy:
 		sql = "CREATE " + m.sqlName() + " " + def
 	case catalog.Attachment:
-		if sql = "ALTER INDEX " + def; m.up.is(catalog.Table, catalog.Other) {
+		sql = "ALTER INDEX " + def
+		if m.up.is(catalog.Table, catalog.Other) {
 			sql = "ALTER TABLE " + def
 		}
 	default:

@@ -97,7 +97,8 @@ func isMajor(aspect catalog.Setting) bool {
 }
 
 func (d *Difference) add(node string, o *catalog.Object, oldViews bool) {
-	if d.On[node] = o; d.Object == nil {
+	d.On[node] = o
+	if d.Object == nil {
 		d.Object = o
 	}
 	for i, group := range d.Groups {

@@ -153,7 +153,8 @@ func (p *planner) droppedWithParents() map[string][]*match {
 // joining returns the table's new partitions, at any depth. They temporarily have its dropped columns: see addLingeringColumns.
 func (p *planner) joining(table *match) (out []*match) {
 	for _, t := range p.partitions[table] {
-		if out = append(out, p.joining(t)...); p.isBeingAttached(t) {
+		out = append(out, p.joining(t)...)
+		if p.isBeingAttached(t) {
 			out = append(out, t)
 		}
 	}

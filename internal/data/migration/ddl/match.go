@@ -165,7 +165,8 @@ func (x *matching) matchBases(was, had []*catalog.Object) {
 	waiting := make(map[label[*match]][]*match, len(was))
 	for _, o := range was {
 		m := x.add(&match{was: o, want: x.origin.next[o.ID]})
-		if x.ofWas.match[o.ID] = m; m.want != nil {
+		x.ofWas.match[o.ID] = m
+		if m.want != nil {
 			x.ofWant.match[m.want.ID] = m
 		}
 		l := labelOf(x.ofWas.match[o.Parent], o)
@@ -179,7 +180,8 @@ func (x *matching) matchBases(was, had []*catalog.Object) {
 			m = x.add(&match{})
 		}
 		m.had, m.have = o, x.target.next[o.ID]
-		if x.ofHad.match[o.ID] = m; m.have != nil {
+		x.ofHad.match[o.ID] = m
+		if m.have != nil {
 			x.ofHave.match[m.have.ID] = m
 		}
 	}

@@ -109,7 +109,8 @@ func (p *planner) rename() {
 		if m.want != nil && (p.early[m] || m.action == create) {
 			m.up, m.name, m.owner = p.wantedUp(m), m.want.Name, m.want.Settings[catalog.Owner]
 		}
-		if m.renamed = true; m.is(catalog.Enum, catalog.Domain) {
+		m.renamed = true
+		if m.is(catalog.Enum, catalog.Domain) {
 			p.types[nameSlot{parent: m.up, name: m.name}] = true
 		}
 	}

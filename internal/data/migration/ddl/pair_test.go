@@ -216,19 +216,22 @@ func (p pair) carry(interrupted func() bool) []ddl.Change {
 		if plan[len(plan)-1].Stage == ddl.Manual {
 			p.t.Fatalf("left to a person:\n%s\nat first:\n%s", script(plan), script(first))
 		}
-		if plan = p.transaction(plan); len(plan) > 0 && (restarts > 8 || !interrupted()) {
+		plan = p.transaction(plan)
+		if len(plan) > 0 && (restarts > 8 || !interrupted()) {
 			continue
 		}
 		follower := p.b.side()
 		if back := p.plan(follower, author); len(back) > 0 {
 			p.t.Fatalf("the follower is taken for an author:\n%s\nafter a part of:\n%s", script(back), script(first))
 		}
-		if restarts++; restarts%2 == 0 {
+		restarts++
+		if restarts%2 == 0 {
 			p.a.was, p.b.was = ddl.NewBases(author, follower)
 			author.Was, follower.Was = p.a.was, p.b.was
 		}
 		done := len(plan) == 0
-		if plan = p.plan(author, follower); done && len(plan) > 0 {
+		plan = p.plan(author, follower)
+		if done && len(plan) > 0 {
 			p.t.Fatalf("still to do:\n%s\nafter:\n%s", script(plan), script(first))
 		}
 	}
@@ -236,7 +239,8 @@ func (p pair) carry(interrupted func() bool) []ddl.Change {
 	if rest := ddl.Compare(follower.Now, author.Now); len(rest) > 0 {
 		p.t.Fatalf("the schemas differ:\n%s\nafter:\n%s", script(rest), script(first))
 	}
-	if p.a.was, p.b.was = ddl.NewBases(author, follower); p.a.was != author.Now || p.b.was != follower.Now {
+	p.a.was, p.b.was = ddl.NewBases(author, follower)
+	if p.a.was != author.Now || p.b.was != follower.Now {
 		p.t.Fatalf("the nodes do not agree after:\n%s", script(first))
 	}
 	return first

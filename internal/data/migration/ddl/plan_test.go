@@ -168,7 +168,8 @@ func TestMigrations(t *testing.T) {
 						got = append(got, change.String())
 					}
 				}
-				if slices.Sort(got); strings.Join(got, ", ") != c.want {
+				slices.Sort(got)
+				if strings.Join(got, ", ") != c.want {
 					t.Fatalf("got %q, want %q", got, c.want)
 				}
 				a.Was, b.Was = ddl.NewBases(a, b)
@@ -241,7 +242,8 @@ func TestSign(t *testing.T) {
 	} {
 		n.run(sql)
 		before := sign
-		if sign = n.value("SELECT " + catalog.Sign()); sign == before {
+		sign = n.value("SELECT " + catalog.Sign())
+		if sign == before {
 			t.Errorf("the sign is the same after %s", sql)
 		}
 	}

@@ -72,7 +72,8 @@ func nextToken(text string) string {
 func parsePrint(text string) (_ terms, ok bool) {
 	open := terms{{}}
 	for {
-		if text = strings.TrimLeft(text, " \n\t"); text == "" {
+		text = strings.TrimLeft(text, " \n\t")
+		if text == "" {
 			return open[0].inner.reparsed(), len(open) == 1
 		}
 		t := term{text: nextToken(text)}

@@ -20,7 +20,8 @@ func Excerpt(s *catalog.Snapshot, roots []*catalog.Object, gone func(*catalog.Ob
 			return
 		}
 		taken[o] = true
-		if take(o.Up); !gone(o) {
+		take(o.Up)
+		if !gone(o) {
 			return
 		}
 		for _, id := range o.Needs {

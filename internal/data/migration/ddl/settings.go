@@ -86,7 +86,8 @@ func (p *planner) setting(m *match, s catalog.Setting, is *catalog.Object) []str
 	case catalog.DomainDefault:
 		sql = "ALTER " + m.sqlName() + either(" SET DEFAULT "+want, " DROP DEFAULT")
 	case catalog.NotNull:
-		if sql = "ALTER " + m.sqlName(); m.is(catalog.Column) {
+		sql = "ALTER " + m.sqlName()
+		if m.is(catalog.Column) {
 			sql = m.altering()
 		}
 		sql += either(" SET", " DROP") + " NOT NULL"

@@ -55,7 +55,8 @@ func (r Report) Findings(node string) (out []topology.Finding) {
 	remedy := ""
 	for _, u := range r.Unpublished {
 		if len(u.Written) > 0 && u.Written[0] == node {
-			if tables = append(tables, u.Table.String()); remedy == "" {
+			tables = append(tables, u.Table.String())
+			if remedy == "" {
 				remedy = u.Remedy
 			}
 		}

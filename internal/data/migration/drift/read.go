@@ -54,7 +54,8 @@ func (s Source) Read(ctx context.Context, obs topology.Observation) (Report, err
 	nodes := Comparable(obs)
 	states := make([]state, len(nodes))
 	errs := parallel.Errors(nodes, func(i int, n topology.NodeState) (err error) {
-		if states[i].schema, err = s.Schema(ctx, n.Name, nil); err == nil {
+		states[i].schema, err = s.Schema(ctx, n.Name, nil)
+		if err == nil {
 			states[i].unpublished, err = s.unpublished(ctx, obs, n)
 		}
 		return err

@@ -88,14 +88,16 @@ func (f *nodeTracker) look(ctx context.Context, r round, n topology.NodeState, e
 	if !force && p == f.pulse {
 		f.end = end
 	} else if force || active || now.Sub(f.signed) > max(signEvery, signShare*f.signCost) {
-		if read, err = f.readIfChanged(ctx, r, n.Name); err != nil {
+		read, err = f.readIfChanged(ctx, r, n.Name)
+		if err != nil {
 			return false, err
 		}
 		f.identity, f.end, f.pulse = n.Identity, end, p
 	}
 	if read || active || unlisted || r.relist && now.Sub(f.listed) > unpublishedEvery {
 		tables, err := r.unpublished(ctx, r.obs, n)
-		if f.unpublished, f.listed = tables, now; err != nil {
+		f.unpublished, f.listed = tables, now
+		if err != nil {
 			return read, err
 		}
 		return true, nil

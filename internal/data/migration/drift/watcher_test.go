@@ -62,7 +62,8 @@ func watch(t *testing.T, mesh *localpg.Mesh) {
 	defer e.Close()
 	var obs topology.Observation
 	pgtest.Eventually(t, pgtest.Patience, "the links are known", func() error {
-		if obs = e.ObserveAll(ctx); !obs.Nodes[0].ProvidersKnown() || !obs.Nodes[1].ProvidersKnown() {
+		obs = e.ObserveAll(ctx)
+		if !obs.Nodes[0].ProvidersKnown() || !obs.Nodes[1].ProvidersKnown() {
 			return fmt.Errorf("nodes are %+v", obs.Nodes)
 		}
 		return nil
@@ -75,7 +76,8 @@ func watch(t *testing.T, mesh *localpg.Mesh) {
 	first := w.Latest()["n1"]
 
 	run("n1", "CREATE TEMP TABLE scratch (id serial PRIMARY KEY); ANALYZE t")
-	if w.Refresh(ctx); first == nil || w.Latest()["n1"] != first {
+	w.Refresh(ctx)
+	if first == nil || w.Latest()["n1"] != first {
 		t.Errorf("the schema was read again, or never: %v", first)
 	}
 

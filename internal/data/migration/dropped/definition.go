@@ -44,7 +44,8 @@ func definitions(node ddl.Side, changes []ddl.Change) (out []definition) {
 		if c.Stage != ddl.Drop {
 			continue
 		}
-		if gone[c.From.ID] = true; c.Destructive {
+		gone[c.From.ID] = true
+		if c.Destructive {
 			table := c.From.Within(catalog.Table)
 			if roots[table] == nil {
 				tables = append(tables, table)

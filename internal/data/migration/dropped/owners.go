@@ -52,7 +52,8 @@ func (t *target) mustRunDirectly(ctx context.Context, role string) (bool, error)
 func (t *target) directly(ctx context.Context, statements []string) (rows int64, _ error) {
 	for _, sql := range statements {
 		got := t.conn.ExecParams(ctx, sql, nil, nil, nil, nil).Read()
-		if rows += got.CommandTag.RowsAffected(); got.Err != nil {
+		rows += got.CommandTag.RowsAffected()
+		if got.Err != nil {
 			return 0, got.Err
 		}
 	}

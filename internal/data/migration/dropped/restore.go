@@ -64,7 +64,8 @@ func Restore(ctx context.Context, conn *pgconn.PgConn, file *saved.File, tables 
 		r := &restoring{target: target, file: file}
 		err := r.open(name)
 		if err == nil && r.What != "" {
-			if err = r.restoreTable(ctx); err == nil {
+			err = r.restoreTable(ctx)
+			if err == nil {
 				done = append(done, r)
 			}
 		}
@@ -94,8 +95,10 @@ func (r *restoring) open(name topology.TableName) error {
 
 // plan returns the changes that create what the node lacks of an excerpt, and the node's schema before those changes.
 func (t *target) plan(ctx context.Context, made ddl.Side) (_ []ddl.Change, now *catalog.Snapshot, err error) {
-	if now = t.foreseen; now == nil {
-		if now, err = catalog.Read(ctx, t.conn, nil); err != nil {
+	now = t.foreseen
+	if now == nil {
+		now, err = catalog.Read(ctx, t.conn, nil)
+		if err != nil {
 			return nil, nil, err
 		}
 	}
@@ -167,7 +170,8 @@ func (r *restoring) each(do func([]gate.Saved) error) error {
 			}
 			rows = append(rows, v)
 		}
-		if r.Saved += int64(len(rows)); len(rows) == 0 {
+		r.Saved += int64(len(rows))
+		if len(rows) == 0 {
 			return nil
 		}
 		return do(rows)
@@ -216,7 +220,8 @@ func (r *restoring) load(ctx context.Context, table owner.Table, before *catalog
 			existed[o.Key()] = true
 		}
 	}
-	if r.Rows, err = r.as(ctx, table.Role, table.Writing("ANALYZE pg_temp.saved", r.writing(existed))...); err != nil {
+	r.Rows, err = r.as(ctx, table.Role, table.Writing("ANALYZE pg_temp.saved", r.writing(existed))...)
+	if err != nil {
 		return err
 	}
 	_, err = r.as(ctx, table.Role, table.Writing(slices.Concat(r.advancing(), r.defaulting(existed))...)...)

@@ -102,7 +102,8 @@ func (s *Saving) admit(ctx context.Context, conn *pgconn.PgConn, all []definitio
 		if err != nil {
 			return nil, fmt.Errorf("measure %s: %w", d, err)
 		}
-		if size += rows * rowOverhead; rows <= mostRows && size <= room {
+		size += rows * rowOverhead
+		if rows <= mostRows && size <= room {
 			s.tables, room = append(s.tables, d), room-size
 		} else if err := s.keeper.AdmitUnsaved(d.String(), "it is too large"); refusal == nil {
 			unsaved, refusal = append(unsaved, d), err
@@ -162,14 +163,16 @@ func (s *Saving) read(ctx context.Context, conn *pgconn.PgConn, d definition, co
 	for n := 1; err == nil && res.NextRow(); n++ {
 		row := like
 		for i, value := range res.Values() {
-			if row.Values, size = append(row.Values, bytes.Clone(value)), size+len(value); slices.Contains(d.Key, d.Read[i]) {
+			row.Values, size = append(row.Values, bytes.Clone(value)), size+len(value)
+			if slices.Contains(d.Key, d.Read[i]) {
 				row.Key = append(row.Key, string(value))
 			}
 		}
 		if d.Key == nil {
 			row.KeyColumns, row.Key = []string{"row"}, []string{strconv.Itoa(n)}
 		}
-		if batch, size = append(batch, row), size+rowOverhead; size > batchBytes {
+		batch, size = append(batch, row), size+rowOverhead
+		if size > batchBytes {
 			err, batch, size = s.keeper.Save(ctx, batch), nil, 0
 		}
 	}

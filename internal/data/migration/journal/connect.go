@@ -95,7 +95,8 @@ func (m Mesh) advance(ctx context.Context, next stage, n topology.NodeState, s *
 	if err != nil || len(calls) == 0 {
 		return false, err
 	}
-	if err = run(ctx, m.Servers[n.Name], calls); err == nil {
+	err = run(ctx, m.Servers[n.Name], calls)
+	if err == nil {
 		*s, err = Read(ctx, m.Servers[n.Name])
 	}
 	return true, err

@@ -17,7 +17,8 @@ func (l lab) stopped(text string) (skip string) {
 	l.Eventually("the worker of n2 fails", func() error {
 		log := l.Mesh.Node("n2").LogTail(200)
 		if _, after, found := strings.Cut(log, text); found {
-			if skip = regexp.MustCompile(`SELECT healer_ddl\.skip\('.*'\)`).FindString(after); skip != "" {
+			skip = regexp.MustCompile(`SELECT healer_ddl\.skip\('.*'\)`).FindString(after)
+			if skip != "" {
 				return nil
 			}
 		}

@@ -170,7 +170,8 @@ func (g *Guard) Verify(ctx context.Context, conn *pgconn.PgConn, writes []Write)
 func (g *Guard) Orphans(ctx context.Context, conn *pgconn.PgConn, keys []keyset.Key) ([][]string, error) {
 	rows := make([]Write, len(keys))
 	for i, key := range keys {
-		if rows[i] = (Write{Key: key, New: Row{}}); g.keyless {
+		rows[i] = (Write{Key: key, New: Row{}})
+		if g.keyless {
 			rows[i].New = RowOf(schema.KeyNames(g.key), key.Values())
 		}
 	}

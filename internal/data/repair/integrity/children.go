@@ -40,7 +40,8 @@ func (g *Guard) AwaitChildren(ctx context.Context, conn *pgconn.PgConn, writes [
 		}
 		done := map[int]bool{}
 		err := g.lockAndLook(ctx, conn, some, lock, func(i int, v *Violation) {
-			if done[open[i]] = true; v != nil {
+			done[open[i]] = true
+			if v != nil {
 				found[open[i]] = v
 			}
 		})

@@ -130,7 +130,8 @@ func parseConstraints(constraints, families db.Rows, replicated []topology.Table
 		if c == nil || t == nil {
 			continue
 		}
-		if tables[t.Name] = t; db.IsTrue(r[1]) {
+		tables[t.Name] = t
+		if db.IsTrue(r[1]) {
 			c.Parents = append(c.Parents, t)
 		} else {
 			c.Holders = append(c.Holders, t)

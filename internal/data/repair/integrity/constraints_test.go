@@ -131,7 +131,8 @@ func (b breaking) run(t *testing.T, conn *pgconn.PgConn, schema string) {
 		replicated = append(replicated, topology.TableName{Schema: schema, Name: name})
 	}
 	all, err := integrity.ReadConstraints(t.Context(), conn, replicated)
-	if must(err); len(all) != 1 || all[0].ShownByKeys() != b.byKeys {
+	must(err)
+	if len(all) != 1 || all[0].ShownByKeys() != b.byKeys {
 		t.Fatalf("the constraints are %+v", all)
 	}
 	c := all[0]

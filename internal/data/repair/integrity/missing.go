@@ -65,7 +65,8 @@ func ConfirmMissing(ctx context.Context, conn *pgconn.PgConn, node string, t *sc
 	if err != nil {
 		return nil, fmt.Errorf("look for rows of %s that its index hides: %w", t.Name, err)
 	}
-	if state.scans++; len(got[2]) == 0 {
+	state.scans++
+	if len(got[2]) == 0 {
 		state.sound = audit
 		return nil, nil //nolint:nilnil // no damage is a valid result
 	}

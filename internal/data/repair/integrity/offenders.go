@@ -59,7 +59,8 @@ func (c *Constraint) Scan(ctx context.Context, conn *pgconn.PgConn, from int64, 
 	}
 	next = from + max(pagesPerScan/tables, leastPages)
 	part := fmt.Sprintf("t.ctid >= '(%d,0)' AND t.ctid < '(%d,0)'", from, next)
-	if found, err = c.ask(ctx, conn, c.selecting("", part)+limit(most)); next >= pages {
+	found, err = c.ask(ctx, conn, c.selecting("", part)+limit(most))
+	if next >= pages {
 		next = 0
 	}
 	return found, next, err
@@ -69,7 +70,8 @@ func (c *Constraint) Scan(ctx context.Context, conn *pgconn.PgConn, from int64, 
 // those that were deleted. The rows themselves are not checked against a NOT VALID key, which may never have accepted them.
 func (c *Constraint) Written(ctx context.Context, conn *pgconn.PgConn, table topology.TableName, columns []string, keys []keyset.Key, most int) (found []Offender, err error) {
 	if key := keyOf(c.Holders, table, columns); key != nil && c.Valid && c.whole {
-		if found, err = c.among(ctx, conn, key, keys, most); err != nil {
+		found, err = c.among(ctx, conn, key, keys, most)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -34,14 +34,16 @@ func (r *Repair) history(n topology.NodeState) *evidence.History {
 	}
 	g, all, drift := r.gate, &r.histories, r.purpose.Work == permit.Drift
 	if drift {
-		if all = &g.histories; g.cfg.Verification.Repair != config.RepairRows {
+		all = &g.histories
+		if g.cfg.Verification.Repair != config.RepairRows {
 			return nil
 		}
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if all.of == nil {
-		if all.of = map[server]*evidence.History{}; drift {
+		all.of = map[server]*evidence.History{}
+		if drift {
 			time.AfterFunc(driftShares, all.forget)
 		}
 	}

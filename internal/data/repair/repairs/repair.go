@@ -95,7 +95,8 @@ func (r *Repair) admitAutomatic(ctx context.Context, req permit.Request) error {
 		if err != nil {
 			return err
 		}
-		if t.tableRows = max(t.tableRows, rows); all {
+		t.tableRows = max(t.tableRows, rows)
+		if all {
 			break
 		}
 	}
@@ -106,7 +107,8 @@ func (r *Repair) admitAutomatic(ctx context.Context, req permit.Request) error {
 	case refusal != nil:
 		return refusal
 	}
-	if t.replaced += req.Replaces; req.Replaces > 0 && !req.Limited() {
+	t.replaced += req.Replaces
+	if req.Replaces > 0 && !req.Limited() {
 		t.replaced = 0 // what an operator has approved does not count against the next repair
 	}
 	r.begun.Store(true)

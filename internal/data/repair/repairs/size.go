@@ -56,7 +56,8 @@ func (g *Gate) count(ctx context.Context, req permit.Request) (rows int64, all b
 		if err != nil {
 			return 0, false, postgres.Wrap(node, fmt.Errorf("count the rows of %s: %w", req.Table, err))
 		}
-		if rows = max(rows, n); rows == limit {
+		rows = max(rows, n)
+		if rows == limit {
 			break
 		}
 	}

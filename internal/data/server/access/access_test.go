@@ -132,7 +132,8 @@ func TestEndSessions(t *testing.T) {
 	l.must(err)
 	defer postgres.Hangup(own)
 	spared, err := l.EndSessions(l.Context())
-	if l.must(err); !slices.Contains(spared, int(admin.PgConn().PID())) {
+	l.must(err)
+	if !slices.Contains(spared, int(admin.PgConn().PID())) {
 		t.Errorf("%v are spared, and the superuser's session is not among them", spared)
 	}
 	if s, err := l.Sessions(l.Context(), time.Time{}); err != nil || len(s.Writers) > 0 || !slices.Equal(s.Prepared, []string{"order 7"}) {

@@ -77,7 +77,8 @@ func endWaits(ctx context.Context, s *postgres.Server) error {
 	if err := s.Exec(ctx, "SELECT pg_terminate_backend(pid) FROM ("+waitingSQL+" AND "+mayEnd+" OFFSET 0) waiting"); err != nil {
 		return err
 	}
-	if pids, err = stillWaiting(ctx, s, began); err != nil || len(pids) == 0 {
+	pids, err = stillWaiting(ctx, s, began)
+	if err != nil || len(pids) == 0 {
 		return err
 	}
 	return topology.Faultf(topology.Permanent, "quorum_unset", `the sessions %v would be told "committed" without a confirmation, `+
@@ -122,7 +123,8 @@ const foreignSQL = `SELECT to_jsonb(CASE
 // StandbyNamesOwned returns why Healer cannot set a server's synchronous_standby_names; empty if no reason is found. strangers
 // are the listed names that are not subscriptions of the mesh. Healer removes those only if it set the list itself.
 func StandbyNamesOwned(ctx context.Context, s *postgres.Server, strangers []string) (why string, err error) {
-	if err = s.JSON(ctx, &why, foreignSQL); err != nil || why != "" || len(strangers) == 0 {
+	err = s.JSON(ctx, &why, foreignSQL)
+	if err != nil || why != "" || len(strangers) == 0 {
 		return why, err
 	}
 	if ours, err := SetsStandbyNames(ctx, s); ours || err != nil {

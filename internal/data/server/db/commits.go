@@ -40,7 +40,8 @@ func WritesAt(ctx context.Context, conn *pgconn.PgConn, times []string, back int
 // Numbers parses a row of integers.
 func Numbers(row [][]byte, into ...*int64) (err error) {
 	for i, p := range into {
-		if *p, err = strconv.ParseInt(string(row[i]), 10, 64); err != nil {
+		*p, err = strconv.ParseInt(string(row[i]), 10, 64)
+		if err != nil {
 			return err
 		}
 	}

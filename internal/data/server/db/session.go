@@ -133,7 +133,8 @@ func ColumnArrays(rows [][][]byte) [][]byte {
 	for c := range out {
 		parts := make([]string, len(rows))
 		for i, row := range rows {
-			if parts[i] = "NULL"; row[c] != nil {
+			parts[i] = "NULL"
+			if row[c] != nil {
 				one := TextArray([]string{string(row[c])})
 				parts[i] = string(one[1 : len(one)-1])
 			}

@@ -55,7 +55,8 @@ func Open(e Engine, server Server, node string) evidence.OpenLog {
 	r := reader{e, server, node}
 	return func(ctx context.Context, from topology.LSN) (log evidence.Log, err error) {
 		for range attempts {
-			if log, err = r.open(ctx, from); !errors.Is(err, errMoved) {
+			log, err = r.open(ctx, from)
+			if !errors.Is(err, errMoved) {
 				break
 			}
 		}
@@ -109,7 +110,8 @@ func (r reader) open(ctx context.Context, from topology.LSN) (evidence.Log, erro
 	}
 	var log evidence.Log
 	for _, s := range starts(t, from) {
-		if log, err = r.stream(ctx, t, s); errors.Is(err, ErrNoPublication) {
+		log, err = r.stream(ctx, t, s)
+		if errors.Is(err, ErrNoPublication) {
 			continue
 		}
 		// The server silently begins later if the slot has passed the start.

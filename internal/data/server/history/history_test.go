@@ -106,7 +106,8 @@ func (r rig) read(from topology.LSN) (log evidence.Log, inserts int) {
 			r.try(log.Stream.Close(r.Context()))
 			return log, inserts
 		}
-		if r.try(err); m.Raw[0] == 'I' {
+		r.try(err)
+		if m.Raw[0] == 'I' {
 			inserts++
 		}
 	}
@@ -152,7 +153,8 @@ func TestSince(t *testing.T) {
 	}
 
 	r.exec("INSERT INTO young VALUES (2)")
-	if _, inserts = r.read(log.Until); inserts != 1 {
+	_, inserts = r.read(log.Until)
+	if inserts != 1 {
 		t.Errorf("%d inserts after the young publication was made, want 1", inserts)
 	}
 }

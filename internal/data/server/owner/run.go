@@ -54,7 +54,8 @@ func Run(ctx context.Context, conn *pgconn.PgConn, role string, statements ...st
 // switches to the table's owner for the functions in an index, and forbids RESET ROLE there; but see HasUserConstant.
 func RunAlone(ctx context.Context, conn *pgconn.PgConn, role string, statements ...string) (err error) {
 	for _, sql := range append([]string{"SET ROLE " + schema.QuoteIdent(role)}, statements...) {
-		if err = conn.Exec(ctx, sql).Close(); err != nil {
+		err = conn.Exec(ctx, sql).Close()
+		if err != nil {
 			err = fmt.Errorf("%s: %w", sql, err)
 			break
 		}
@@ -89,7 +90,8 @@ func ReadTable(ctx context.Context, conn *pgconn.PgConn, tab *schema.Table, upda
 	around := func(lift, restore string) {
 		t.lift, t.restore = append(t.lift, "ALTER TABLE "+tab.SQL()+lift), append(t.restore, "ALTER TABLE "+tab.SQL()+restore)
 	}
-	if t.Role = string(got[0][0]); db.IsTrue(got[0][1]) {
+	t.Role = string(got[0][0])
+	if db.IsTrue(got[0][1]) {
 		around(" NO FORCE ROW LEVEL SECURITY", " FORCE ROW LEVEL SECURITY")
 	}
 	for _, c := range tab.Columns {

@@ -59,7 +59,8 @@ func ReadRows(
 			values[j] = bytes.Clone(value)
 		}
 		var i int
-		if i, err = strconv.Atoi(string(row[0])); err == nil {
+		i, err = strconv.Atoi(string(row[0]))
+		if err == nil {
 			err = yield(i-1, string(row[1]), values)
 		}
 	}

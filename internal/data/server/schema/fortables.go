@@ -33,7 +33,8 @@ func AskTables(ctx context.Context, conn *pgconn.PgConn, names []topology.TableN
 	}
 	out := make([][]db.Rows, len(got))
 	for s, rows := range got {
-		if out[s], err = byTable(rows, len(names)); err != nil {
+		out[s], err = byTable(rows, len(names))
+		if err != nil {
 			return nil, err
 		}
 	}

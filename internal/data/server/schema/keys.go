@@ -91,7 +91,8 @@ func NamedKey(columns []KeyColumn, key keyset.Key, keyless bool) map[string]stri
 		if keyless {
 			v = strings.TrimPrefix(v, keyset.ValueMark)
 		}
-		if left -= len(columns[i].Name); left <= 0 {
+		left -= len(columns[i].Name)
+		if left <= 0 {
 			break
 		}
 		if len(v) > left {

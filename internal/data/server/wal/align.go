@@ -86,7 +86,8 @@ func alignments(columns []RelColumn, attrs []attribute) [][]byte {
 		if attr.canBeMissing(columns) {
 			copy(ways[a], ways[a+1])
 		}
-		if addedSince = addedSince && attr.era != eraBefore; addedSince {
+		addedSince = addedSince && attr.era != eraBefore
+		if addedSince {
 			ways[a][len(columns)] = 1
 		}
 		for c, column := range columns {

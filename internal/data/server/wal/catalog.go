@@ -142,7 +142,8 @@ func (c *Catalog) identify(ctx context.Context, attrs []attribute, p *Present) e
 		if _, refused := errors.AsType[*pgconn.PgError](err); err != nil && (!refused || c.conn.IsClosed()) {
 			return err
 		}
-		if found, ok = align(columns, attrs); !ok {
+		found, ok = align(columns, attrs)
+		if !ok {
 			p.Unclear = errors.Join(fmt.Errorf("its columns were %q and are %q now, and nothing shows which is which", p.Rel.Names(), p.Columns), err)
 			return nil
 		}
@@ -204,7 +205,8 @@ func (c *Catalog) parse(logged *Relation, got db.Rows) (p Present, attrs []attri
 		if name := (topology.TableName{Schema: string(r[1]), Name: string(r[2])}); name != p.Rel.Table {
 			p.Rel.Table, p.By = name, append(p.By, named)
 		}
-		if a.typ = uint32(typ); db.IsTrue(r[6]) || db.IsTrue(r[7]) && a.altered.XID != int64(c.stream.xid) { //nolint:gosec // an OID
+		a.typ = uint32(typ)
+		if db.IsTrue(r[6]) || db.IsTrue(r[7]) && a.altered.XID != int64(c.stream.xid) { //nolint:gosec // an OID
 			a.era = eraBefore
 		}
 		if !a.dropped {

@@ -92,7 +92,8 @@ func (s *Stream) postponeRenewal(ctx context.Context, conn *pgconn.PgConn) error
 	}
 	now := got[0].Rows[0]
 	end, err := topology.ParseLSN(string(now[1]))
-	if s.Extend(end + s.follows.gathering.beyond); !bytes.Equal(now[0], s.open) {
+	s.Extend(end + s.follows.gathering.beyond)
+	if !bytes.Equal(now[0], s.open) {
 		s.open = nil
 	}
 	return err
@@ -101,7 +102,8 @@ func (s *Stream) postponeRenewal(ctx context.Context, conn *pgconn.PgConn) error
 // moveTo closes the stream's connection, and starts streaming on conn from the given LSN.
 func (s *Stream) moveTo(ctx context.Context, conn *pgconn.PgConn, at topology.LSN) (_ *walsender, err error) {
 	opts := s.opts
-	if opts.Slot, err = temporarySlot(ctx, conn, opts); err != nil {
+	opts.Slot, err = temporarySlot(ctx, conn, opts)
+	if err != nil {
 		return nil, err
 	}
 	_ = s.Close(ctx) // the socket is closed even on error, and the old temporary slot is dropped with it

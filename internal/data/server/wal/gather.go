@@ -99,7 +99,8 @@ func (r *receiver) gather(ctx context.Context) error {
 			}
 			fetches, before, at = fetches+1, at, now.end
 		}
-		if r.out.passed = at; fetches == g.fetches {
+		r.out.passed = at
+		if fetches == g.fetches {
 			r.out.until = at
 		}
 		if err := r.deliver(ctx); err != nil {

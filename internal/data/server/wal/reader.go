@@ -94,11 +94,13 @@ func (r *Reader) Changes(ctx context.Context) iter.Seq2[*Change, error] {
 func (r *Reader) next(ctx context.Context) (err error) {
 	m, c := &r.message, &r.change
 	for {
-		if r.held {
-			r.held = false
-		} else if *m, err = r.from.Next(ctx); err != nil {
-			return err
+		if !r.held {
+			*m, err = r.from.Next(ctx)
+			if err != nil {
+				return err
+			}
 		}
+		r.held = false
 		*c = Change{Kind: m.Kind, Tx: c.Tx, Old: m.Old, New: m.New, OldKind: m.OldKind, Raw: m.Raw}
 		switch m.Kind {
 		case MsgBegin:
@@ -123,10 +125,12 @@ func (r *Reader) next(ctx context.Context) (err error) {
 func (r *Reader) begin(ctx context.Context) (err error) {
 	m, c := &r.message, &r.change
 	c.Tx, c.Raw, r.inRecord = Transaction{XID: m.XID, CommitLSN: m.LSN, Time: m.Time}, nil, false
-	if *m, err = r.from.Next(ctx); err != nil {
+	*m, err = r.from.Next(ctx)
+	if err != nil {
 		return err
 	}
-	if r.held = m.Kind != MsgOrigin; !r.held {
+	r.held = m.Kind != MsgOrigin
+	if !r.held {
 		c.Tx.Origin, c.Tx.OriginLSN = m.Origin, m.LSN
 	}
 	return nil
@@ -134,7 +138,8 @@ func (r *Reader) begin(ctx context.Context) (err error) {
 
 func (r *Reader) row() (err error) {
 	c := &r.change
-	if c.Rel, err = r.relation(r.message.RelID); err != nil {
+	c.Rel, err = r.relation(r.message.RelID)
+	if err != nil {
 		return err
 	}
 	if n := len(c.Rel.Columns); c.New != nil && len(c.New) != n || c.Old != nil && len(c.Old) != n {

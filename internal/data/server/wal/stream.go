@@ -247,7 +247,8 @@ func (s *Stream) Close(ctx context.Context) error {
 func (s *Stream) Next(ctx context.Context) (Message, error) {
 	m, err := s.next(ctx)
 	for s.follows != nil && err == io.EOF { //nolint:errorlint // a wrapped EOF means a broken connection
-		if err = s.renew(ctx); err != nil {
+		err = s.renew(ctx)
+		if err != nil {
 			s.cur = chunk{err: err}
 		}
 		m, err = s.next(ctx)
@@ -272,7 +273,8 @@ func (s *Stream) next(ctx context.Context) (Message, error) {
 		}
 		select {
 		case s.cur = <-s.chunks:
-			if s.until = cmp.Or(s.cur.until, s.until); s.cur.catalogXmin != nil {
+			s.until = cmp.Or(s.cur.until, s.until)
+			if s.cur.catalogXmin != nil {
 				s.catalogXmin = s.cur.catalogXmin
 			}
 			if s.cur.open != nil {
@@ -325,7 +327,8 @@ func quoteIdents(names []string) string {
 // and reads a temporary copy, which is dropped with the session. If opts.Slot is empty, the stream starts at the current end of
 // the WAL. The connection is as for OpenStream.
 func OpenNext(ctx context.Context, conn *pgconn.PgConn, from topology.LSN, opts StreamOptions) (_ *Stream, err error) {
-	if opts.Slot, err = temporarySlot(ctx, conn, opts); err != nil {
+	opts.Slot, err = temporarySlot(ctx, conn, opts)
+	if err != nil {
 		return nil, err
 	}
 	opts.from = from

@@ -132,7 +132,8 @@ func TestAFollowedStreamReleasesWALAndMissesNothing(t *testing.T) {
 	p.exec(`INSERT INTO t VALUES (1002)`)
 	var got, want []int
 	for id := range ids {
-		if got = append(got, id); id == 1002 {
+		got = append(got, id)
+		if id == 1002 {
 			break
 		}
 	}

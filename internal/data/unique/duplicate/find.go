@@ -87,7 +87,8 @@ func (s *search) read(ctx context.Context, next *wal.Stream) error {
 func (s *search) take(ctx context.Context, c *wal.Change) error {
 	switch c.Kind {
 	case wal.MsgCommit:
-		if s.transactions++; s.transactions == 1 {
+		s.transactions++
+		if s.transactions == 1 {
 			return s.lookUp(ctx)
 		}
 	case wal.MsgTruncate: // no existing row of the subscriber can collide after that
@@ -109,7 +110,8 @@ func (s *search) change(ctx context.Context, c *wal.Change) error {
 	}
 	s.changes++
 	p.add(c, s.changes)
-	if s.bytes += len(c.Raw); s.bytes >= probedBytes {
+	s.bytes += len(c.Raw)
+	if s.bytes >= probedBytes {
 		return s.lookUp(ctx)
 	}
 	return nil
@@ -129,7 +131,8 @@ func (s *search) probe(ctx context.Context, rel *wal.Relation) (*probe, error) {
 		s.probes[rel.ID] = nil
 		return nil, err
 	}
-	if s.probes[rel.ID] = p; old != nil {
+	s.probes[rel.ID] = p
+	if old != nil {
 		p.changed = old.changed
 	}
 	return p, nil

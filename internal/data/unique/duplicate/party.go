@@ -85,9 +85,11 @@ func (p *party) wrap(err error) error {
 
 // table returns one of the node's tables. Its key is nil if the node lacks the table, or a key on these columns.
 func (p *party) table(ctx context.Context, name topology.TableName, key []string) (t *partyTable, err error) {
-	if t = p.tables[name]; t == nil {
+	t = p.tables[name]
+	if t == nil {
 		t = &partyTable{on: p}
-		if t.tab, err = schema.ReadTable(ctx, p.Conn, name); err != nil {
+		t.tab, err = schema.ReadTable(ctx, p.Conn, name)
+		if err != nil {
 			return nil, p.wrap(err)
 		}
 		p.tables[name] = t
@@ -95,7 +97,8 @@ func (p *party) table(ctx context.Context, name topology.TableName, key []string
 	if t.tab == nil || t.guard != nil && slices.Equal(schema.KeyNames(t.key), key) {
 		return t, nil
 	}
-	if t.key, t.guard = t.tab.KeyOn(key), nil; t.key != nil {
+	t.key, t.guard = t.tab.KeyOn(key), nil
+	if t.key != nil {
 		t.guard, err = integrity.Open(ctx, p.Conn, p.Name, t.tab, t.key, false)
 	}
 	return t, p.wrap(err)
@@ -169,7 +172,8 @@ func (s sides) rivals(ctx context.Context, columns []string, keys []keyset.Key) 
 	}
 	out = map[string][]conflict.Rival{}
 	for node, t := range s {
-		if out[node], err = t.rivals(ctx, columns, keys); err != nil {
+		out[node], err = t.rivals(ctx, columns, keys)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -63,7 +63,8 @@ func newProbe(ctx context.Context, node string, conn *pgconn.PgConn, rel *wal.Re
 		return nil, err
 	}
 	p := &probe{columns: make([][]byte, len(rel.Columns)), changed: map[string]int{}}
-	if p.b, err = wal.Bind(node, rel, tab); err != nil {
+	p.b, err = wal.Bind(node, rel, tab)
+	if err != nil {
 		return nil, err
 	}
 	generated, err := db.Query(ctx, conn, generatedSQL, []byte(tab.SQL()))
@@ -166,7 +167,8 @@ func (t *partyTable) inTheWay(ctx context.Context, conn *pgconn.PgConn, rows []i
 // lookUp calls found for the collected rows that collide, and then clears the collection.
 func (p *probe) lookUp(ctx context.Context, conn *pgconn.PgConn, found func(Duplicate)) error {
 	rows, arrays := p.rows, make([][]byte, len(p.columns))
-	if p.rows = nil; len(rows) == 0 {
+	p.rows = nil
+	if len(rows) == 0 {
 		return nil
 	}
 	for i, elements := range p.columns {

@@ -169,7 +169,8 @@ func (c collision) date(ctx context.Context, node string, row int) error {
 // Unique implements apply.Referee.
 func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at int64, other *schema.OtherRow) (r apply.Decision, err error) {
 	c := collision{b: b, value: other.Value, change: keyset.Stamp{At: at, Author: l.provider}, keys: []keyset.Key{key, other.ID}}
-	if c.on, err = l.sides(ctx, b); err != nil || c.on[l.provider] == nil {
+	c.on, err = l.sides(ctx, b)
+	if err != nil || c.on[l.provider] == nil {
 		return r, err
 	}
 	c.holders = map[string]keyset.Key{}
@@ -188,13 +189,17 @@ func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at
 	if err := c.findHolders(ctx, slices.Collect(maps.Keys(c.on))...); err != nil || !c.holds(l.node, presentRow) {
 		return r, err
 	}
-	if c.rows, err = c.on.rivals(ctx, b.Rel.Names(), c.keys); err != nil {
+	c.rows, err = c.on.rivals(ctx, b.Rel.Names(), c.keys)
+	if err != nil {
 		return r, err
 	}
 	if author := other.By.Author; c.on[author] != nil && !c.holds(author, presentRow) {
 		r.Wins = !c.rows[author][presentRow].Present // its origin has deleted it, or given it another value
-	} else if r, err = l.decideValue(ctx, c); err != nil {
-		return r, err
+	} else {
+		r, err = l.decideValue(ctx, c)
+		if err != nil {
+			return r, err
+		}
 	}
 	if r.Stop != nil && !referenced {
 		if deferred, err := l.postpone(ctx, c, other); deferred || err != nil {

@@ -68,7 +68,8 @@ func (v Verdict) swapped() Verdict {
 // Review decides about marked rows. away lists the nodes of the cluster that are not taking part.
 func Review(ctx context.Context, s *Settlement, marked []topology.Duplicate, away []string) (out []Verdict, err error) {
 	for _, p := range s.nodes { // repairs may have created replication origins since
-		if p.authors, err = db.ReadAuthors(ctx, p.Conn, p.Name, p.Authors); err != nil {
+		p.authors, err = db.ReadAuthors(ctx, p.Conn, p.Name, p.Authors)
+		if err != nil {
 			return nil, p.wrap(err)
 		}
 	}
@@ -121,7 +122,8 @@ func (r *review) run(ctx context.Context, table topology.TableName, columns []st
 		r.keys = append(r.keys, v.Keys[0], v.Keys[1])
 	}
 	some := r.on[slices.Min(slices.Collect(maps.Keys(r.on)))]
-	if r.found, err = r.on.rivals(ctx, some.tab.Stored(), r.keys); err != nil {
+	r.found, err = r.on.rivals(ctx, some.tab.Stored(), r.keys)
+	if err != nil {
 		return err
 	}
 	likeness, err := ReadLikeness(ctx, some.on.Conn, some.tab, columns, some.guard.Outgoing)
@@ -223,10 +225,12 @@ func (r *review) decide(i int, likeness Likeness, incoming []schema.ForeignKey) 
 	}
 	v.Ordered = v.Rows[0].Kept != v.Rows[1].Kept || slices.Contains(r.lists.combined, v.Table)
 	difference := likeness.Difference(v.Rows[0].Values, v.Rows[1].Values)
-	if v = choose(r.rules.Policy, v, v.Ordered || difference == "" && r.combines()); v.Outcome == Ask && difference != "" {
+	v = choose(r.rules.Policy, v, v.Ordered || difference == "" && r.combines())
+	if v.Outcome == Ask && difference != "" {
 		v.Why = difference + ", and " + v.Why
 	}
-	if v.Since = 0; v.Outcome == Combine {
+	v.Since = 0
+	if v.Outcome == Combine {
 		v = v.withReferenced(incoming)
 	}
 	if v.Outcome == Combine && v.Rows[0].Kept == v.Rows[1].Kept { // else the operator chose the second row's values too
@@ -292,7 +296,8 @@ func choose(policy conflict.Resolution, v Verdict, same bool) Verdict {
 // because the first row will be gone by the time its last children arrive.
 func (v Verdict) withReferenced(incoming []schema.ForeignKey) Verdict {
 	var err error
-	if v.Referenced, err = Referenced(incoming, v.Columns, v.Rows[0].Values, v.Rows[1].Values); err != nil {
+	v.Referenced, err = Referenced(incoming, v.Columns, v.Rows[0].Values, v.Rows[1].Values)
+	if err != nil {
 		v.Outcome, v.Why = Ask, err.Error()
 	}
 	return v

@@ -37,13 +37,15 @@ func (s *Settlement) readLists(ctx context.Context, on *party) (err error) {
 		}
 		return names, on.wrap(err)
 	}
-	if s.lists.kept, err = read(s.rules.Tables); err != nil {
+	s.lists.kept, err = read(s.rules.Tables)
+	if err != nil {
 		return err
 	}
 	if len(s.rules.Tables) > 0 && len(s.lists.kept) == 0 {
 		return topology.Faultf(topology.Permanent, "table_missing", "%s has no table %s", on.Name, s.rules.Tables[0])
 	}
-	if s.docket, _ = on.gate.(gate.Docket); s.docket != nil {
+	s.docket, _ = on.gate.(gate.Docket)
+	if s.docket != nil {
 		s.lists.combined, err = read(s.docket.Merged())
 	}
 	return err

@@ -76,7 +76,8 @@ func (t *partyTable) collisions(ctx context.Context, conn *pgconn.PgConn, rows [
 // postponeAll marks duplicates of one table, and reports whether it did.
 func (l *Backlog) postponeAll(ctx context.Context, b *wal.Binding, t *partyTable, marks []topology.Duplicate) (bool, error) {
 	if len(t.guard.Incoming) == 0 {
-		if l.optionalMarks += len(marks); l.optionalMarks > mostOptionalMarks {
+		l.optionalMarks += len(marks)
+		if l.optionalMarks > mostOptionalMarks {
 			return false, nil
 		}
 	}

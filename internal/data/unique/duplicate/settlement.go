@@ -96,7 +96,8 @@ func (s *Settlement) party(node string) *party {
 // contest adds a row that the node source has had to the contested rows, and returns its entry.
 func (s *Settlement) contest(b *wal.Binding, key keyset.Key, source string) *keyset.Row {
 	tab := s.Contested.Table(b.Rel.Table, b.KeyColumns())
-	if tab.Whole = b.Whole; !b.Whole && slices.Equal(tab.Columns, b.KeyColumns()) {
+	tab.Whole = b.Whole
+	if !b.Whole && slices.Equal(tab.Columns, b.KeyColumns()) {
 		b.Rel.NoteColumns(tab)
 	}
 	return s.contestRow(b.Rel.Table, b.KeyColumns(), key, source)

@@ -36,7 +36,8 @@ func (p *pass) repoint(ctx context.Context, children []child) (caused []move, er
 		err := failures[i]
 		if pg, is := errors.AsType[*pgconn.PgError](err); is && pg.Code == db.UniqueViolation {
 			var more []move
-			if more, err = p.collide(ctx, c, pg); err == nil {
+			more, err = p.collide(ctx, c, pg)
+			if err == nil {
 				caused, combined = append(caused, more...), append(combined, c)
 			}
 		} else if err == nil && c.moves() {
@@ -93,7 +94,8 @@ func (p *pass) change(ctx context.Context, children []child, later int64, statem
 	answers, err := p.WriteEach(ctx, statements, stamps)
 	failures := make([]error, len(answers))
 	for i, a := range answers {
-		if failures[i] = a.Err; len(a.Rows) == 0 {
+		failures[i] = a.Err
+		if len(a.Rows) == 0 {
 			failures[i] = cmp.Or(a.Err, errChanged)
 		} else if a.Err == nil {
 			p.Rows, p.Again = p.Rows+1, true

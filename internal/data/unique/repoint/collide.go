@@ -33,10 +33,12 @@ func (p *pass) collide(ctx context.Context, c child, pg *pgconn.PgError) (caused
 			State: topology.DuplicateMerging, Table: t.Name, Columns: t.keyColumns(), Keys: [2][]string{t.keyOf(c.old), t.keyOf(row)},
 			Nodes: c.Nodes, Unique: strings.Join(index, ", "), Ordered: c.Ordered,
 		}
-		if d.Referenced, err = duplicate.Referenced(t.Incoming, d.Columns, c.old, row); err != nil {
+		d.Referenced, err = duplicate.Referenced(t.Incoming, d.Columns, c.old, row)
+		if err != nil {
 			return nil, distinctRows{err}
 		}
-		if caused = []move{{Duplicate: d, of: c.of}}; !p.rehearsal {
+		caused = []move{{Duplicate: d, of: c.of}}
+		if !p.rehearsal {
 			p.calling.Lock()
 			err = p.Merging(ctx, d)
 			p.calling.Unlock()

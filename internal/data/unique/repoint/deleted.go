@@ -143,7 +143,8 @@ func (n *node) missing(ctx context.Context, name topology.TableName, children []
 	if err != nil || t == nil || t.key == nil {
 		return nil, err
 	}
-	if children, err = n.lacking(ctx, t, children); err != nil {
+	children, err = n.lacking(ctx, t, children)
+	if err != nil {
 		return nil, err
 	}
 	var of []*rekeyed

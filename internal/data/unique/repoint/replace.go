@@ -103,9 +103,13 @@ func (p *pass) replace(ctx context.Context, v duplicate.Verdict, saved string) (
 	if err := p.Begin(ctx, secondWrite(v)); err != nil {
 		return true, err
 	}
-	if err = p.exchange(ctx, t, v, saved); err != nil {
+	err = p.exchange(ctx, t, v, saved)
+	if err != nil {
 		err = cmp.Or(p.exec(ctx, "ROLLBACK"), err)
-	} else if err = p.exec(ctx, "COMMIT"); err == nil {
+	} else {
+		err = p.exec(ctx, "COMMIT")
+	}
+	if err == nil {
 		p.Rows, p.Again = p.Rows+1, true
 		return false, nil
 	}

@@ -13,7 +13,8 @@ func versionsOf(children []child) (out []gate.Saved) {
 	copies := copiesOf(children)
 	for _, c := range children {
 		s := c.saved(gate.Deleted)
-		if s.Copies = copies[s.Key.ID()]; !c.moves() {
+		s.Copies = copies[s.Key.ID()]
+		if !c.moves() {
 			s.Fate, s.Stands = gate.Overwritten, schema.Digest(valuesOf(c.repointed, s.Compared))
 		}
 		out = append(out, s)
@@ -28,7 +29,8 @@ func additionsOf(children []child) (out []gate.Saved) {
 	for _, c := range children {
 		s := c.saved(gate.Added)
 		s.Copies, s.Stands = copies[s.Key.ID()], schema.Digest(valuesOf(c.repointed, s.Compared))
-		if s.Key = c.child.keyOf(c.repointed); s.Copies > 0 {
+		s.Key = c.child.keyOf(c.repointed)
+		if s.Copies > 0 {
 			s.Stands = strconv.Itoa(s.Copies)
 		}
 		out = append(out, s)

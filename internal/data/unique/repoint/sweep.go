@@ -60,7 +60,8 @@ func (p *pass) sweep(ctx context.Context, combinations []topology.Duplicate) err
 		if err != nil {
 			return err
 		}
-		if queue = slices.DeleteFunc(queue, func(m move) bool { return m.Table == name }); p.rehearsal {
+		queue = slices.DeleteFunc(queue, func(m move) bool { return m.Table == name })
+		if p.rehearsal {
 			queue = append(queue, caused...)
 		} else if len(caused) > 0 {
 			p.Caused = true
@@ -113,7 +114,8 @@ func (p *pass) sweepReference(ctx context.Context, parent *table, r reference, m
 		}
 		before := p.Rows
 		more, err := p.repoint(ctx, children)
-		if caused = append(caused, more...); err != nil || p.rehearsal {
+		caused = append(caused, more...)
+		if err != nil || p.rehearsal {
 			return caused, err
 		}
 		if p.Rows == before {
@@ -172,7 +174,8 @@ func (p *pass) children(ctx context.Context, parent *table, r reference, moves [
 		}
 		return rows, of, nil
 	}
-	if _, moves, err = read("", " WHERE EXISTS (SELECT FROM "+r.child.Only()+" AS t WHERE "+r.match+") ORDER BY k.i"); err != nil {
+	_, moves, err = read("", " WHERE EXISTS (SELECT FROM "+r.child.Only()+" AS t WHERE "+r.match+") ORDER BY k.i")
+	if err != nil {
 		return nil, err
 	}
 	rows, of, err := read(", t.tableoid, t.ctid, t.xmin, "+db.StampOf("t")+", "+partitionSQL+", "+schema.ColumnList(r.child.stored),

@@ -140,7 +140,8 @@ type pass struct {
 }
 
 func (p *pass) carry(ctx context.Context, verdicts []duplicate.Verdict) (err error) {
-	if p.authors, err = db.ReadAuthors(ctx, p.Conn, p.Node, p.Names); err != nil {
+	p.authors, err = db.ReadAuthors(ctx, p.Conn, p.Node, p.Names)
+	if err != nil {
 		return err
 	}
 	saved, err := p.saveLosers(ctx, verdicts)
@@ -154,7 +155,8 @@ func (p *pass) carry(ctx context.Context, verdicts []duplicate.Verdict) (err err
 	for _, v := range verdicts {
 		row, present := saved[v.ID()]
 		if present {
-			if present, err = p.replace(ctx, v, string(row[0])); err != nil {
+			present, err = p.replace(ctx, v, string(row[0]))
+			if err != nil {
 				return err
 			}
 		}

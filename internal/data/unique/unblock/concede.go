@@ -58,7 +58,8 @@ func Concede(ctx context.Context, peers []bykey.Peer, laggard string, c Concessi
 	var holders []int
 	for i, name := range t.Names {
 		if have := s.Dated[i]; name != laggard && have.Present {
-			if holders = append(holders, i); have.Write() != c.Write {
+			holders = append(holders, i)
+			if have.Write() != c.Write {
 				return false, nil
 			}
 		}

@@ -51,7 +51,8 @@ func Free(ctx context.Context, peers []bykey.Peer, failing []string, touched *ke
 	for _, some := range tables {
 		// Continue after a foreign key violation: a later table may remove the children, and the next call the parent.
 		failed := free(ctx, v, some, failing, lost, tried)
-		if err = errors.Join(err, failed); failed != nil && !integrity.Violated(failed) {
+		err = errors.Join(err, failed)
+		if failed != nil && !integrity.Violated(failed) {
 			break
 		}
 	}
@@ -82,7 +83,8 @@ func free(ctx context.Context, v *bykey.Verifier, some []*bykey.Suspect, failing
 			continue
 		}
 		n, failed := freeOn(ctx, v, t, some, at, lost)
-		if err = errors.Join(err, failed); n > 0 {
+		err = errors.Join(err, failed)
+		if n > 0 {
 			tried[name] += n
 		}
 	}

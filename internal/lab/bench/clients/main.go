@@ -108,11 +108,13 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	var all results
-	if all.Failovers, err = measureFailovers(ctx, o, out); err != nil {
+	all.Failovers, err = measureFailovers(ctx, o, out)
+	if err != nil {
 		return err
 	}
 	if o.speed {
-		if all.Speeds, err = measureSpeeds(ctx, o, out); err != nil {
+		all.Speeds, err = measureSpeeds(ctx, o, out)
+		if err != nil {
 			return err
 		}
 	}
@@ -124,7 +126,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	errs := []error{bench.WriteJSON(o.json, all)}
 	for _, t := range tables(o, all) {
-		if fmt.Fprint(out, "\n"+t.text); o.docs {
+		fmt.Fprint(out, "\n"+t.text)
+		if o.docs {
 			errs = append(errs, bench.Rewrite("docs/performance.md", t.name, t.text))
 		}
 	}

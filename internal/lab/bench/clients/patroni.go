@@ -66,7 +66,8 @@ func (p *patroniCluster) start(ctx context.Context) error {
 		return err
 	}
 	var err error
-	if p.leader, err = p.startPatroni(first); err != nil {
+	p.leader, err = p.startPatroni(first)
+	if err != nil {
 		return err
 	}
 	if err := p.await(ctx, first, "/primary"); err != nil {

@@ -130,7 +130,8 @@ func (s *speed) once(ctx context.Context, primary *localpg.Server) (err error) {
 		if err := awaitConfirmers(ctx, primary); err != nil {
 			return err
 		}
-		if *m.into, err = commitTime(ctx, primary, m.clients, m.rows, m.length); err != nil {
+		*m.into, err = commitTime(ctx, primary, m.clients, m.rows, m.length)
+		if err != nil {
 			return err
 		}
 	}

@@ -108,7 +108,8 @@ func (t trial) run(ctx context.Context, o options) (r result, err error) {
 	}
 	defer remove()
 	s := &site{dir: dir, rtt: t.rtt, clientPort: frontPort}
-	if s.net, err = localnet.New(append(nodes(), front)); err != nil {
+	s.net, err = localnet.New(append(nodes(), front))
+	if err != nil {
 		return r, err
 	}
 	defer s.net.Close()

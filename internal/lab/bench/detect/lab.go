@@ -47,7 +47,8 @@ func newLab(ctx context.Context, o options, clusters, groups int, virtual bool) 
 			err = errors.Join(err, l.close())
 		}
 	}()
-	if l.dir, err = os.MkdirTemp("", "healer-detect-"); err != nil {
+	l.dir, err = os.MkdirTemp("", "healer-detect-")
+	if err != nil {
 		return nil, err
 	}
 	l.mesh, err = localpg.StartMesh(ctx, localpg.Options{
@@ -58,7 +59,8 @@ func newLab(ctx context.Context, o options, clusters, groups int, virtual bool) 
 	}
 	hosts := map[string]*localnet.Host{}
 	if virtual {
-		if l.net, err = localnet.New(l.nodes); err != nil {
+		l.net, err = localnet.New(l.nodes)
+		if err != nil {
 			return nil, err
 		}
 		for _, n := range l.nodes {
@@ -79,7 +81,8 @@ func newLab(ctx context.Context, o options, clusters, groups int, virtual bool) 
 		if !virtual {
 			hosts = nil
 		}
-		if l.members, err = newMembers(ctx, o, l.dir, l.nodes, hosts, 2*groups); err != nil {
+		l.members, err = newMembers(ctx, o, l.dir, l.nodes, hosts, 2*groups)
+		if err != nil {
 			return nil, err
 		}
 	}

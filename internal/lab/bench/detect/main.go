@@ -60,7 +60,8 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	case o.member != "":
 		return runMembersFile(ctx, o.member, out)
 	}
-	if o.self, err = os.Executable(); err != nil {
+	o.self, err = os.Executable()
+	if err != nil {
 		return err
 	}
 	if _, err := os.Stat(o.healer); err != nil {

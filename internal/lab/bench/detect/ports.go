@@ -21,7 +21,8 @@ func memberPlaces(ctx context.Context, nodes []string, hosts map[string]*localne
 	var free []place
 	if hosts == nil {
 		var err error
-		if free, err = freePlaces(ctx, groups*len(nodes)); err != nil {
+		free, err = freePlaces(ctx, groups*len(nodes))
+		if err != nil {
 			return nil, err
 		}
 	}

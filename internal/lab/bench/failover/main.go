@@ -143,7 +143,8 @@ func (c *cluster) standby(ctx context.Context) (*localpg.Standby, error) {
 	// A standby cannot take over a slot that is older than itself, so the agent is made to begin a new one.
 	// That is a copy of another slot, so these must be there first.
 	slot := topology.HistorySlotName(c.Mesh.Database(), primary.Name())
-	if err = standby.WaitCaughtUp(ctx, "^sub_|_recovery_"); err == nil {
+	err = standby.WaitCaughtUp(ctx, "^sub_|_recovery_")
+	if err == nil {
 		for err = renew(ctx, primary, standby, slot); err != nil && ctx.Err() == nil; {
 			err = renew(ctx, primary, standby, slot) // the slot that was copied may have been too old itself
 		}

@@ -127,7 +127,8 @@ func (c *cluster) repaired(ctx context.Context, n int, source, laggard string) e
 	var got [2]string
 	for i, node := range []string{source, laggard} {
 		var err error
-		if got[i], err = localpg.Value[string](ctx, c.Mesh.Node(node), digest); err != nil {
+		got[i], err = localpg.Value[string](ctx, c.Mesh.Node(node), digest)
+		if err != nil {
 			return err
 		}
 	}

@@ -137,13 +137,16 @@ func (c *cluster) mark(ctx context.Context) (err error) {
 	if err := c.disable(ctx, c.laggard); err != nil {
 		return err
 	}
-	if c.origin, err = originOf(ctx, c.laggard); err != nil {
+	c.origin, err = originOf(ctx, c.laggard)
+	if err != nil {
 		return err
 	}
-	if c.sourceOrigin, err = originOf(ctx, c.source); err != nil {
+	c.sourceOrigin, err = originOf(ctx, c.source)
+	if err != nil {
 		return err
 	}
-	if c.floor, err = progress(ctx, c.laggard, c.origin, false); err != nil {
+	c.floor, err = progress(ctx, c.laggard, c.origin, false)
+	if err != nil {
 		return err
 	}
 	if err := exec(ctx, c.laggard, `create table seed as select * from t`); err != nil {
@@ -169,7 +172,8 @@ func (c *cluster) fence(ctx context.Context) error {
 		return err
 	}
 	var err error
-	if c.watermark, err = progress(ctx, c.source, c.sourceOrigin, true); err != nil {
+	c.watermark, err = progress(ctx, c.source, c.sourceOrigin, true)
+	if err != nil {
 		return err
 	}
 	if err := exec(ctx, c.source, `set synchronous_commit = on; select pg_logical_emit_message(true, 'bench', 'flush')`); err != nil {
@@ -301,7 +305,8 @@ func (c *cluster) resume(ctx context.Context) (time.Duration, error) {
 		}
 	}
 	took := time.Since(begin)
-	if c.cpu, err = c.nativeCPU(ctx, slot); err != nil {
+	c.cpu, err = c.nativeCPU(ctx, slot)
+	if err != nil {
 		return 0, err
 	}
 	if err := c.disable(ctx, c.laggard); err != nil {

@@ -47,7 +47,8 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if o.spill, err = os.MkdirTemp("", "healer-bench-"); err != nil {
+	o.spill, err = os.MkdirTemp("", "healer-bench-")
+	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(o.spill)) }()
@@ -172,7 +173,8 @@ func write(file string, scale float64, results []result) error {
 func statements(sql string) []string {
 	var all []string
 	for _, s := range strings.Split(sql, ";") {
-		if s = strings.TrimSpace(s); s != "" {
+		s = strings.TrimSpace(s)
+		if s != "" {
 			all = append(all, s)
 		}
 	}

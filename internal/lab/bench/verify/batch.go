@@ -52,7 +52,8 @@ func newRows(rate int, span time.Duration) job {
 		defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 		began := time.Now()
 		for i := 0; err == nil && i < int(span.Seconds())*insertsPerSecond; i++ {
-			if err = postgres.Pause(ctx, time.Until(began.Add(time.Duration(i)*time.Second/insertsPerSecond))); err == nil {
+			err = postgres.Pause(ctx, time.Until(began.Add(time.Duration(i)*time.Second/insertsPerSecond)))
+			if err == nil {
 				_, err = conn.Exec(ctx, `insert into item select i, 'item ' || i, 0, now(), md5(i::text) from generate_series($1::bigint, $2) i`, i*each+2, i*each+each+1)
 			}
 		}

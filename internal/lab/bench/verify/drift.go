@@ -83,7 +83,8 @@ func drift(ctx context.Context, o options, rows int) (r result, err error) {
 	if err != nil {
 		return r, err
 	}
-	if r.With, r.FoundAfter, err = session(run, o, mesh); err != nil {
+	r.With, r.FoundAfter, err = session(run, o, mesh)
+	if err != nil {
 		return r, err
 	}
 	after, err := spent(run, mesh, nil, o.span/2)
@@ -107,7 +108,8 @@ func session(ctx context.Context, o options, mesh *localpg.Mesh) (spends cost, a
 		if err := postgres.Pause(ctx, halfRound); err != nil {
 			return err
 		}
-		if spends, err = spent(ctx, mesh, c.Agents(), o.span); err != nil {
+		spends, err = spent(ctx, mesh, c.Agents(), o.span)
+		if err != nil {
 			return err
 		}
 		after, err = repaired(ctx, mesh)
@@ -156,7 +158,8 @@ func write(ctx context.Context, s *localpg.Server, node, nodes, rows int) error 
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	for due := time.Now(); ; due = due.Add(time.Duration(rand.ExpFloat64() * float64(clients*time.Second/written))) {
-		if err = postgres.Pause(ctx, time.Until(due)); err == nil {
+		err = postgres.Pause(ctx, time.Until(due))
+		if err == nil {
 			_, err = conn.Exec(ctx, `update item set amount = amount + 1 where id = $1`, rand.IntN(max(rows/nodes, 1))*nodes+node+1)
 		}
 		switch {

@@ -138,7 +138,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		if t.rows == "" {
 			continue
 		}
-		if fmt.Fprintln(out, t.head+t.rows); o.docs {
+		fmt.Fprintln(out, t.head+t.rows)
+		if o.docs {
 			err = errors.Join(err, bench.Rewrite(t.page, t.name, t.head+t.rows))
 		}
 	}

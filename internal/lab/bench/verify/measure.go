@@ -46,7 +46,8 @@ func measure(ctx context.Context, o options, rows, reps int, cases []int) (out [
 	c := contest{o: o, mesh: cluster.Mesh, file: cluster.Path()}
 	dsn := func(n string) string { return cluster.Addr(n).DSN }
 	if o.ace != "" {
-		if c.ace, err = ace.New(ctx, o.ace, cluster.Dir(), c.mesh.Names(), dsn); err != nil {
+		c.ace, err = ace.New(ctx, o.ace, cluster.Dir(), c.mesh.Names(), dsn)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -212,7 +212,8 @@ func Eventually(tb testing.TB, limit time.Duration, what string, check func() er
 	// The pauses grow: each check opens a session or more, on machines that are busy
 	// enough.
 	for pause := 20 * time.Millisecond; time.Now().Before(deadline); pause = min(pause*5/4, 250*time.Millisecond) {
-		if err = check(); err == nil {
+		err = check()
+		if err == nil {
 			return
 		}
 		<-time.After(pause)

@@ -169,7 +169,8 @@ func (p *pooler) transaction(client *pgproto3.Backend, params map[string]string)
 				return err
 			}
 		}
-		if msg, err = client.Receive(); err != nil {
+		msg, err = client.Receive()
+		if err != nil {
 			return err
 		}
 	}

@@ -95,7 +95,8 @@ func (s *Shared) Mesh(tb testing.TB, key string, opts localpg.Options) *localpg.
 		opts.Major = Major(tb)
 	}
 	return s.entry(tb, "mesh "+key, func(ctx context.Context, e *entry) (err error) {
-		if e.mesh, err = localpg.StartMesh(ctx, opts); err == nil {
+		e.mesh, err = localpg.StartMesh(ctx, opts)
+		if err == nil {
 			e.servers = e.mesh.Nodes()
 		}
 		return err
@@ -111,7 +112,8 @@ func (s *Shared) Server(tb testing.TB, key string, opts localpg.ServerOptions) *
 		opts.Major = Major(tb)
 	}
 	return s.entry(tb, "server "+key, func(ctx context.Context, e *entry) (err error) {
-		if e.server, err = localpg.StartServer(ctx, opts); err == nil {
+		e.server, err = localpg.StartServer(ctx, opts)
+		if err == nil {
 			e.servers = []*localpg.Server{e.server}
 		}
 		return err

@@ -97,7 +97,8 @@ func (r *Replica) setCopies(have, target int) (sql string) {
 func (s *Suspect) wholeName() string {
 	parts := make([]string, len(s.Key))
 	for i, v := range s.Key {
-		if parts[i] = "NULL"; v != keyset.NullValue {
+		parts[i] = "NULL"
+		if v != keyset.NullValue {
 			parts[i] = strings.TrimPrefix(v, keyset.ValueMark)
 		}
 		if len(parts[i]) > 40 {

@@ -40,7 +40,8 @@ type bulk struct {
 func (b *bulk) repair(ctx context.Context, all []*Decision) (err error) {
 	t := b.table
 	if t.Whole && !b.contests && len(all) > 0 && all[0].given == nil { // if duplicates may be deleted, the outcome of each row is reported
-		if all, err = t.addCopies(ctx, all); err != nil {
+		all, err = t.addCopies(ctx, all)
+		if err != nil {
 			return err
 		}
 	}
@@ -73,7 +74,8 @@ func (b *bulk) collect(ctx context.Context, winner int, all []*Decision) error {
 	t := b.table
 	if winner >= 0 && winner < len(t.On) && !t.Whole {
 		return t.On[winner].rows(ctx, t.Columns, winner, suspectsOf(all), func(i int, values [][]byte) error {
-			if b.add(all[i], values); b.bytes < bulkBytes {
+			b.add(all[i], values)
+			if b.bytes < bulkBytes {
 				return nil
 			}
 			return b.flush(ctx)
@@ -102,7 +104,8 @@ func (b *bulk) add(m *Decision, values [][]byte) {
 // flush sends the collected edits. It uses only the losers' sessions, because the winner's may still be returning rows.
 func (b *bulk) flush(ctx context.Context) error {
 	edits, err := b.table.withEffects(ctx, b.edits)
-	if b.edits, b.bytes = nil, 0; err != nil {
+	b.edits, b.bytes = nil, 0
+	if err != nil {
 		return err
 	}
 	return b.send(ctx, edits)

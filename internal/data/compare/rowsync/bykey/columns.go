@@ -95,10 +95,14 @@ func (v *Verifier) mergeColumns(ctx context.Context, t *Compared, all []*Suspect
 		var merges []*merging
 		for _, m := range rows {
 			var due bool
-			if m.merged, due = v.Policy.Conflicts.MergeColumns(v.Situation(m.Suspect), m.columns); due && !m.closed {
+			m.merged, due = v.Policy.Conflicts.MergeColumns(v.Situation(m.Suspect), m.columns)
+			if due && !m.closed {
 				merges = append(merges, m)
-			} else if m.doubts = 0; !m.closed && m.agreed() {
-				m.closeEqual()
+			} else {
+				m.doubts = 0
+				if !m.closed && m.agreed() {
+					m.closeEqual()
+				}
 			}
 			read = append(read, m.Suspect)
 		}

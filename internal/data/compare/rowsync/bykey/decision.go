@@ -65,7 +65,8 @@ func (v *Verifier) Remove(ctx context.Context, t *Compared, all []*Decision, on 
 // read. Rows of a table with foreign keys are left for writeQueued, which orders them with those of other tables.
 func (v *Verifier) enqueue(ctx context.Context, t *Compared, all []*Decision, tell func(context.Context, RowSet) error) error {
 	err := t.findHidden(ctx, suspectsOf(all))
-	if all = slices.DeleteFunc(slices.Clone(all), func(m *Decision) bool { return m.hidden() != nil }); err != nil || len(all) == 0 {
+	all = slices.DeleteFunc(slices.Clone(all), func(m *Decision) bool { return m.hidden() != nil })
+	if err != nil || len(all) == 0 {
 		return err
 	}
 	if err := t.openGuards(ctx); err != nil {

@@ -111,7 +111,8 @@ func (v *Verifier) resolveDuplicate(ctx context.Context, sides [2]refusal) error
 		}
 	}
 	for _, f := range sides {
-		if f.repairs = min(f.repairs, 1); why != nil {
+		f.repairs = min(f.repairs, 1)
+		if why != nil {
 			f.problem, f.blockedBy = fmt.Errorf("%w; both rows stay: %w", f.err, why), f.other
 		}
 	}

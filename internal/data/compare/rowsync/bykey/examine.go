@@ -86,7 +86,8 @@ func (t *Compared) consult(ctx context.Context, rows []*Suspect, needs func(*con
 			return nil
 		}
 		node := r.evidenceNode()
-		if node.Seen = newest.seen; t.Whole && t.fork != nil {
+		node.Seen = newest.seen
+		if t.Whole && t.fork != nil {
 			return node.Consult(ctx, r.Tab, nil, keys, versions)
 		}
 		return node.Consult(ctx, r.Tab, r.Key, keys, versions)
@@ -108,7 +109,8 @@ func (t *Compared) ask(ctx context.Context, all []*Suspect, add func(context.Con
 	}
 	err := g.Wait()
 	for _, s := range all {
-		if conflict.Confirm(s.Dated); t.fork != nil {
+		conflict.Confirm(s.Dated)
+		if t.fork != nil {
 			t.fork.Confirm(t.Names, s.Dated)
 		}
 	}

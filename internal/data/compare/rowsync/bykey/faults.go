@@ -83,7 +83,8 @@ func (v *Verifier) undecided() error {
 	}
 	var nodes []string
 	for _, s := range v.Survivors {
-		if nodes = append(nodes, s.Node); s.history.Problem() != nil {
+		nodes = append(nodes, s.Node)
+		if s.history.Problem() != nil {
 			said = append(said, fmt.Sprintf("the WAL of %s could not be read: %v", s.Node, s.history.Problem()))
 		}
 	}

@@ -58,7 +58,8 @@ func (f *firstReading) add(ctx context.Context, t *Compared, touched *keyset.Tab
 		if doubted {
 			s.doubt()
 		}
-		if f.unread = append(f.unread, s); len(f.unread) < atOnce {
+		f.unread = append(f.unread, s)
+		if len(f.unread) < atOnce {
 			return nil
 		}
 		return f.flush(ctx)
@@ -81,7 +82,8 @@ func (f *firstReading) flush(ctx context.Context) error {
 			f.differing = append(f.differing, s)
 		}
 	}
-	if f.unread = f.unread[:0]; len(f.differing) < maxSuspects {
+	f.unread = f.unread[:0]
+	if len(f.differing) < maxSuspects {
 		return nil
 	}
 	left, err := f.judgeAll(ctx, f.differing)

@@ -23,7 +23,8 @@ func (t *Compared) findHidden(ctx context.Context, all []*Suspect) error {
 	damage := make([]*topology.Fault, len(t.On))
 	err := parallel.Each(t.On, func(at int, r *Replica) (err error) {
 		missing := slices.DeleteFunc(slices.Clone(all), func(s *Suspect) bool { return s.Versions[at].Present })
-		if damage[at], err = integrity.ConfirmMissing(ctx, r.Conn, r.Node, r.Tab, r.Key, keysOf(missing)); err != nil {
+		damage[at], err = integrity.ConfirmMissing(ctx, r.Conn, r.Node, r.Tab, r.Key, keysOf(missing))
+		if err != nil {
 			return r.Wrap(err)
 		}
 		return nil
@@ -52,7 +53,8 @@ func (t *Compared) openGuards(ctx context.Context) error {
 		if r.guard != nil {
 			return nil
 		}
-		if r.guard, err = integrity.Open(ctx, r.Conn, r.Node, r.Tab, r.Key, t.Whole); err != nil {
+		r.guard, err = integrity.Open(ctx, r.Conn, r.Node, r.Tab, r.Key, t.Whole)
+		if err != nil {
 			return r.Wrap(err)
 		}
 		return nil
@@ -114,7 +116,8 @@ func (t *Compared) withEffects(ctx context.Context, edits []edit) (out []edit, e
 	for at, r := range t.On {
 		some := onReplica(edits, at)
 		if r.hasForeignKeys() {
-			if some, err = r.withEffects(ctx, at, some); err != nil {
+			some, err = r.withEffects(ctx, at, some)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -127,7 +130,8 @@ func (r *Replica) withEffects(ctx context.Context, at int, edits []edit) (out []
 	var replacing []edit
 	var rows []*Suspect
 	for _, e := range edits {
-		switch e.effect.Key = e.Key; {
+		e.effect.Key = e.Key
+		switch {
 		case e.Returns:
 		case e.Table.Whole && e.takesFrom(at):
 			e.effect.Old = integrity.RowOf(schema.KeyNames(r.Key), e.params)

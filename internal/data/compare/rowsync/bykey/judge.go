@@ -73,7 +73,8 @@ func (v *Verifier) judge(ctx context.Context, t *Compared, suspects []*Suspect) 
 	}
 	var confirmed []*Suspect
 	for _, s := range suspects {
-		switch s.spendDoubt(); {
+		s.spendDoubt()
+		switch {
 		case s.agreed():
 			s.closeEqual()
 		case s.barriers >= s.barriersNeeded(): // else it is being written, or may be
@@ -123,7 +124,8 @@ func (v *Verifier) judge(ctx context.Context, t *Compared, suspects []*Suspect) 
 }
 
 func (s *Suspect) closeEqual() {
-	if s.closed, s.equal = true, true; s.divergent {
+	s.closed, s.equal = true, true
+	if s.divergent {
 		s.Table.report.Repaired++
 	}
 }
@@ -135,7 +137,8 @@ func (v *Verifier) recordVerdict(s *Suspect, d conflict.Verdict) (repair bool) {
 		s.closeEqual()
 		return false
 	}
-	if s.closed = s.leftToStream(d); s.closed {
+	s.closed = s.leftToStream(d)
+	if s.closed {
 		return false
 	}
 	if !s.divergent || d.Reason.Undecided() || s.repairs == 0 && s.Touch.LostClash != nil {
@@ -152,7 +155,8 @@ func (v *Verifier) recordVerdict(s *Suspect, d conflict.Verdict) (repair bool) {
 		s.problem = errContested
 	}
 	stays := v.Policy.ReportOnly || v.Policy.Conflicts == conflict.Stop || d.Reason.Undecided()
-	if s.closed = stays || s.problem != nil || s.repairs == v.Policy.Repairs; s.closed {
+	s.closed = stays || s.problem != nil || s.repairs == v.Policy.Repairs
+	if s.closed {
 		v.stuck = append(v.stuck, s)
 		v.reportStuck(s, d)
 		return false

@@ -63,7 +63,8 @@ func RestoreOverwritten(ctx context.Context, peers []Peer, rows Overwritten, pol
 			last = append(last, s)
 		}
 	}
-	if last, err = t.received(ctx, author, rows, last); err != nil {
+	last, err = t.received(ctx, author, rows, last)
+	if err != nil {
 		return nil, err
 	}
 	restored, err := v.restoreFromLog(ctx, t, author, rows, last)

@@ -90,7 +90,8 @@ func (p *Pending) Note(name topology.TableName, columns []string, key keyset.Key
 func (p *Pending) note(name topology.TableName, columns []string, id string, how Wrote) (kept bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.addTo(p.tables, name, columns, id, how); p.kept <= p.limit {
+	p.addTo(p.tables, name, columns, id, how)
+	if p.kept <= p.limit {
 		return true
 	}
 	largest := p.tables.largest()

@@ -78,7 +78,8 @@ func (s *Suspect) reading(at int) RowVersion {
 	if !v.Present {
 		return out
 	}
-	if out.Undated = s.Dated != nil && !s.Dated[at].Dated(); s.Dated != nil && !out.Undated {
+	out.Undated = s.Dated != nil && !s.Dated[at].Dated()
+	if s.Dated != nil && !out.Undated {
 		v = s.Dated[at]
 	}
 	out.Author, out.At = v.Stamp.Author, v.Stamp.Time()

@@ -51,7 +51,8 @@ func (v *Verifier) retry(ctx context.Context, refused []refusal, all []*Decision
 	}
 	for range mostPasses {
 		before := len(refused)
-		if refused, err = v.oneByOne(ctx, refused); err != nil {
+		refused, err = v.oneByOne(ctx, refused)
+		if err != nil {
 			return err
 		}
 		if len(refused) == before || !slices.ContainsFunc(refused, refusal.violates) {

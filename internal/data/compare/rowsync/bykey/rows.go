@@ -318,7 +318,8 @@ func (v *Verifier) unequal(ctx context.Context, sets []RowSet, mostlyEqual bool)
 		suspects = append(suspects, named...)
 	}
 	if mostlyEqual {
-		if suspects, err = v.doubtful(ctx, suspects); err != nil {
+		suspects, err = v.doubtful(ctx, suspects)
+		if err != nil {
 			return nil, err
 		}
 	}

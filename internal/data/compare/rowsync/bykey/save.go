@@ -65,7 +65,8 @@ func (m *Decision) version(at int, now int64, columns []string, values [][]byte)
 	}
 	switch {
 	case t.Whole:
-		if out.Copies = m.Versions[at].Copies(); m.copies() > 0 {
+		out.Copies = m.Versions[at].Copies()
+		if m.copies() > 0 {
 			out.Stands = strconv.Itoa(m.copies())
 		}
 	case m.given != nil:
@@ -79,7 +80,8 @@ func (m *Decision) version(at int, now int64, columns []string, values [][]byte)
 // lack returns the record that a replica did not have the row, so that an undo can remove it again.
 func (m *Decision) lack(at int, now int64) gate.Saved {
 	out := m.version(at, now, nil, nil)
-	if out.Fate = gate.Added; m.Table.Whole {
+	out.Fate = gate.Added
+	if m.Table.Whole {
 		out.Copies = m.copies()
 	}
 	return out
@@ -93,7 +95,8 @@ func (s *saving) add(ctx context.Context, m *Decision, at int, version gate.Save
 			Columns: version.Compared, Values: version.ValuesOf(version.Compared),
 		})
 	}
-	if s.bytes += size(version.Values); s.bytes < bulkBytes {
+	s.bytes += size(version.Values)
+	if s.bytes < bulkBytes {
 		return nil
 	}
 	return s.flush(ctx)

@@ -21,7 +21,8 @@ func WithHashes(p Policy) Policy {
 func (v *Verifier) doubtful(ctx context.Context, all []*Suspect) (out []*Suspect, err error) {
 	parts := v.parts(all)
 	for _, p := range parts {
-		if p.sums = make([]string, len(p.table.On)); v.Policy.hashes {
+		p.sums = make([]string, len(p.table.On))
+		if v.Policy.hashes {
 			p.hash = p.table.hashOfRow()
 		}
 	}

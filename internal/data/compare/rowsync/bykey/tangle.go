@@ -147,7 +147,8 @@ func (s *Survivor) rewrite(ctx context.Context, all []edit) error {
 	for _, e := range all {
 		sql, params := e.sql, e.params
 		if replaces(e) {
-			if deleted = deleted[1:]; e.Winner < 0 {
+			deleted = deleted[1:]
+			if e.Winner < 0 {
 				continue
 			}
 			columns := e.replica().Tab.Stored()

@@ -90,7 +90,8 @@ func restore(ctx context.Context, peers []Peer, rest []*undoing, dryRun bool) (o
 			return u.last().Table != first.Table || !slices.Equal(u.last().Compared, first.Compared) || !slices.Equal(u.last().KeyColumns, first.KeyColumns)
 		}
 		some := slices.DeleteFunc(slices.Clone(rest), other)
-		if err = v.undo(ctx, first, some); err == nil {
+		err = v.undo(ctx, first, some)
+		if err == nil {
 			taken = append(taken, some...)
 		}
 		rest = slices.DeleteFunc(rest, func(u *undoing) bool { return !other(u) })
@@ -122,7 +123,8 @@ func byRow(saved []gate.Saved) (out []*undoing) {
 			u = &undoing{Undone: Undone{Saved: s}}
 			rows[rowOf(s)], out = u, append(out, u)
 		}
-		if u.all = append(u.all, s); repointed(u.Saved, s) {
+		u.all = append(u.all, s)
+		if repointed(u.Saved, s) {
 			continue
 		}
 		if had, chosen := s.Fate != gate.Discarded, u.Saved.Fate != gate.Discarded; had && !chosen || had == chosen && !s.At.Before(u.Saved.At) {
@@ -267,7 +269,8 @@ func (u *undoing) decide(m *Decision, now int64) {
 	if u.Saved.Fate == gate.Added {
 		m.Winner, m.given = -1, nil
 	}
-	if u.State = UndoRestored; len(losers) == 0 {
+	u.State = UndoRestored
+	if len(losers) == 0 {
 		u.State = UndoAlready
 	}
 }

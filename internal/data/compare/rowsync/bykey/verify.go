@@ -170,7 +170,8 @@ func VerifyTouched(ctx context.Context, peers []Peer, touched []*keyset.Touched,
 	}
 	defer func() { err = errors.Join(err, v.Release(ctx)) }()
 	v.barrier, v.contests, v.Policy.Strict = barrier, true, true
-	if err = v.run(ctx, sieve); err == nil {
+	err = v.run(ctx, sieve)
+	if err == nil {
 		found.Fault = v.fault()
 	}
 	for _, t := range v.tables {

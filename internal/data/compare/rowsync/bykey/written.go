@@ -102,7 +102,8 @@ func openWrites(
 		Pending: NewPending(limit), node: node, conn: sql, foreign: foreign, seen: seen, done: make(chan struct{}),
 		tables: map[uint32]*writtenFrom{}, hurry: make(chan struct{}, 1),
 	}
-	if w.stream, begins, err = open(w.pass); err != nil {
+	w.stream, begins, err = open(w.pass)
+	if err != nil {
 		return nil, 0, err
 	}
 	run, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -177,7 +178,8 @@ func (w *Writes) awaited() bool {
 func (w *Writes) change(how func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if how(); w.moved != nil && (w.passed >= w.nearest || w.err != nil) {
+	how()
+	if w.moved != nil && (w.passed >= w.nearest || w.err != nil) {
 		close(w.moved)
 		w.moved = nil
 	}

@@ -81,13 +81,16 @@ func (w *Writes) eachKey(b *wal.Binding, c *wal.Change, yield func(key []byte, k
 
 // bind finds the table of a relation, and its key.
 func (w *Writes) bind(ctx context.Context, rel *wal.Relation, own bool) (from *writtenFrom, err error) {
-	if from = w.tables[rel.ID]; from == nil || from.logged != rel && (wal.Streams(w.stream) || !from.stillIs(rel)) {
-		if from, err = w.identify(ctx, rel); err != nil {
+	from = w.tables[rel.ID]
+	if from == nil || from.logged != rel && (wal.Streams(w.stream) || !from.stillIs(rel)) {
+		from, err = w.identify(ctx, rel)
+		if err != nil {
 			return nil, err
 		}
 		w.tables[rel.ID] = from
 	}
-	if from.logged = rel; own && from.note != nil {
+	from.logged = rel
+	if own && from.note != nil {
 		from.note()
 		from.note = nil
 	}

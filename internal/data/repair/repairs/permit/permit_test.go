@@ -90,7 +90,8 @@ func TestDecide(t *testing.T) {
 			}
 			got := ""
 			if hold, f := Decide(r); f != nil {
-				if got = f.Code + string(hold); Withheld(fmt.Errorf("table: %w", f)) != (f.Class == topology.Permanent) {
+				got = f.Code + string(hold)
+				if Withheld(fmt.Errorf("table: %w", f)) != (f.Class == topology.Permanent) {
 					t.Errorf("%s: Withheld is wrong about %v", name, f)
 				}
 			}

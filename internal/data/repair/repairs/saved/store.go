@@ -160,7 +160,8 @@ func (w *Writer) begin(data *bytes.Buffer) (err error) {
 	}
 	w.about.At, w.about.Directory = time.Now().UTC(), w.store.Dir
 	w.about.ID = w.about.At.Format("20060102-150405-") + strings.ToLower(rand.Text()[:6])
-	if w.about.Host, err = os.Hostname(); err != nil {
+	w.about.Host, err = os.Hostname()
+	if err != nil {
 		return err
 	}
 	return json.NewEncoder(data).Encode(header{format, w.about})
