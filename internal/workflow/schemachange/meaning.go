@@ -175,8 +175,8 @@ func readChange(ctx context.Context, conn *pgconn.PgConn, tab *schema.Table, num
 // storedBy is the SQL condition that row t was stored by the given transaction, by an earlier one, or by one of Healer's schema
 // changes.
 func storedBy(xid uint32) string {
-	return fmt.Sprintf(`(age(t.xmin) >= age('%d'::xid) OR age(t.xmin) < 0 OR (%s = %s OR %s = (SELECT roident FROM pg_replication_origin WHERE roname = %s)) IS TRUE)`,
-		xid, db.StoredAt, committed(xid), db.StoredUnder, db.QuoteLiteral(mark.Repair(db.Deployment)))
+	return fmt.Sprintf(`(age(t.xmin) >= age('%d'::xid) OR age(t.xmin) < 0 OR (%s = %s OR %s = %s) IS TRUE)`,
+		xid, db.StoredAt, committed(xid), db.StoredUnder, db.DeploymentOrigin)
 }
 
 // committed returns the SQL for a transaction's commit timestamp, which is NULL for xid 0.

@@ -14,11 +14,17 @@ const (
 	StoredUnder = "(pg_catalog.pg_xact_commit_timestamp_origin(t.xmin)).roident"
 )
 
-// StampOf renders an expression for the origin and the commit timestamp of a row as one
-// text: "<roident> <microseconds since 2000>", or an empty text if they are unknown.
+// DeploymentOrigin is the id of the replication origin of Deployment; NULL if the server has none.
+const DeploymentOrigin = `(SELECT roident FROM pg_catalog.pg_replication_origin WHERE roname = '` + RepairPrefix + Deployment + `')`
+
+// StampOf renders an expression for the origin and the commit timestamp of a row as one text: "<roident> <microseconds since
+// 2000>", or an empty text if they are unknown.
+//
+// The origin of Deployment is given by name. A schema change may create it after the caller has read the server's origins, and
+// the row would then pass for a recent write by an unknown node, and win every conflict.
 func StampOf(row string) string {
-	return `(SELECT pg_catalog.concat_ws(' ', w.roident, (extract(epoch FROM w.timestamp) * 1000000 - 946684800000000)::bigint)` +
-		` FROM pg_catalog.pg_xact_commit_timestamp_origin(` + row + `.xmin) AS w)`
+	return `(SELECT pg_catalog.concat_ws(' ', CASE w.roident WHEN ` + DeploymentOrigin + ` THEN '` + Deployment + `' ELSE w.roident::text END,` +
+		` (extract(epoch FROM w.timestamp) * 1000000 - 946684800000000)::bigint) FROM pg_catalog.pg_xact_commit_timestamp_origin(` + row + `.xmin) AS w)`
 }
 
 // ParseStamp parses the result of StampOf; authors are those of the server that returned
@@ -28,11 +34,14 @@ func ParseStamp(text string, authors map[uint32]string) keyset.Stamp {
 	if !ok {
 		return keyset.Stamp{At: keyset.Unknown}
 	}
-	origin, err := strconv.ParseUint(id, 10, 32)
+	at, err := strconv.ParseInt(micros, 10, 64)
 	if err != nil {
 		return keyset.Stamp{At: keyset.Unknown}
 	}
-	at, err := strconv.ParseInt(micros, 10, 64)
+	if id == Deployment {
+		return keyset.Stamp{At: at, Author: Deployment}
+	}
+	origin, err := strconv.ParseUint(id, 10, 32)
 	if err != nil {
 		return keyset.Stamp{At: keyset.Unknown}
 	}
