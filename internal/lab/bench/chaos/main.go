@@ -6,13 +6,13 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"fmt"
 	"io"
 	"os"
 	"slices"
 
 	"healer/chaos/report"
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 )
 
 func main() { bench.Main(run) }
@@ -26,7 +26,7 @@ func run(_ context.Context, args []string, out io.Writer) error {
 	}
 	var all []report.Result
 	for _, path := range flags.Args() {
-		got, err := read(path)
+		got, err := figures.ReadRuns(path)
 		if err != nil {
 			return err
 		}
@@ -47,17 +47,4 @@ func run(_ context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	return report.Rewrite(*docs, all)
-}
-
-func read(path string) ([]report.Result, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }()
-	all, err := report.Read(f)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return all, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"healer/api"
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 )
@@ -34,7 +35,7 @@ func (h *healerCluster) start(ctx context.Context) (err error) {
 		return err
 	}
 	settings := fmt.Sprintf("api: {token_file: %q}\n", file)
-	settings += map[string]string{healerQuorum: quorumKey, healerPrimary: primaryKeys, healerPooled: primaryKeys, healerPooledTuned: primaryKeys}[h.system]
+	settings += map[string]string{figures.HealerQuorum: quorumKey, figures.HealerPrimary: primaryKeys, figures.HealerPooled: primaryKeys, figures.HealerPooledTuned: primaryKeys}[h.system]
 	h.cluster, err = localcluster.Start(ctx,
 		localpg.Options{Names: nodes(), Major: h.opts.major, Links: true, Durable: true, Schema: schema()},
 		localcluster.Options{

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localcluster"
 	"healer/postgres"
 )
@@ -96,7 +97,7 @@ func (l *load) awaitWrites(ctx context.Context, since time.Time) error {
 }
 
 // result compares the counter on the new primary with the increments that either survivor has.
-func (l *load) result(ctx context.Context, began time.Time) (r result, err error) {
+func (l *load) result(ctx context.Context, began time.Time) (r figures.Failover, err error) {
 	times := l.after(began.Add(-time.Second))
 	for i := 1; i < len(times); i++ {
 		r.Seconds = max(r.Seconds, times[i].Sub(times[i-1]).Seconds())

@@ -1,14 +1,14 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
+
+	"healer/internal/lab/bench/figures"
 )
 
 const (
@@ -18,14 +18,9 @@ const (
 )
 
 // poolerSettings has the systems whose clients connect through PgBouncer, and what each changes of its defaults. Their
-// cluster is that of healerPrimary.
+// cluster is that of figures.HealerPrimary.
 func poolerSettings() map[string][]string {
-	return map[string][]string{healerPooled: nil, healerPooledTuned: {"server_login_retry = 0.2", "server_connect_timeout = 1"}}
-}
-
-func pooled(system string) bool {
-	_, is := poolerSettings()[system]
-	return is
+	return map[string][]string{figures.HealerPooled: nil, figures.HealerPooledTuned: {"server_login_retry = 0.2", "server_connect_timeout = 1"}}
 }
 
 // startPooler puts PgBouncer between the clients and HAProxy. The clients try until it listens.
@@ -47,20 +42,4 @@ pool_mode = transaction
 	s.clientPort = poolerPort
 	_, err := s.spawn(front, &syscall.Credential{Uid: nobody, Gid: nobody}, "pgbouncer", file)
 	return err
-}
-
-// poolerRows has the longest run too, because a pause depends on whether PgBouncer happens to connect while there is no primary.
-func poolerRows(o options, all []result) string {
-	var b strings.Builder
-	for _, c := range o.cases {
-		for _, system := range o.systems {
-			runs := runsOf(all, system, c)
-			if len(runs) == 0 || !pooled(system) {
-				continue
-			}
-			slices.SortFunc(runs, func(a, b result) int { return cmp.Compare(a.Seconds, b.Seconds) })
-			fmt.Fprintf(&b, "| %s | %s | %d | %.2f | %.2f | %s |\n", c.title, title(system), len(runs), runs[len(runs)/2].Seconds, runs[len(runs)-1].Seconds, losses(runs, true))
-		}
-	}
-	return b.String()
 }

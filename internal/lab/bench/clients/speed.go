@@ -16,29 +16,14 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
 )
 
-// The ways in which a commit is confirmed, besides healerQuorum.
 const (
-	physical = "physical"
-	// healerShared leaves the flushes of the apply workers to the WAL writer, which makes one for many commits.
-	healerShared = "healer-quorum-shared"
-)
-
-func confirmers() []string { return []string{physical, healerQuorum, healerShared} }
-
-// The disks.
-const ownDisk, slowDisk = "this machine's", "flush of 1 ms"
-
-func disks() []string { return []string{ownDisk, slowDisk} }
-
-const (
-	manyClients = 16
-	largeRows   = 100_000
-	commitFor   = 3 * time.Second
+	commitFor = 3 * time.Second
 
 	eventTable  = "create table event (id bigserial primary key, payload text not null)"
 	insertEvent = "insert into event (payload) select repeat('x', 100) from generate_series(1, $1::int)"
@@ -47,17 +32,8 @@ const (
 //go:embed preload/flush.c
 var slowFlush string
 
-// speed is one run of commits that wait for one of two other servers. The times are means, in milliseconds.
-type speed struct {
-	System string  `json:"system"`
-	Disk   string  `json:"disk"`
-	One    float64 `json:"one_client_ms"`
-	Many   float64 `json:"many_clients_ms"`
-	Large  float64 `json:"large_ms"`
-}
-
 // measureSpeeds gives each kind of cluster the machine to itself, on each disk.
-func measureSpeeds(ctx context.Context, o options, out io.Writer) (all []speed, err error) {
+func measureSpeeds(ctx context.Context, o options, out io.Writer) (all []figures.Speed, err error) {
 	dir, remove, err := localpg.TempDir(ctx, "healer-flush", func(string) {})
 	if err != nil {
 		return nil, err
@@ -67,15 +43,15 @@ func measureSpeeds(ctx context.Context, o options, out io.Writer) (all []speed, 
 	if err != nil {
 		return nil, err
 	}
-	env := map[string][]string{slowDisk: {"LD_PRELOAD=" + library}}
-	for _, disk := range disks() {
-		for _, system := range confirmers() {
-			runs, err := speed{System: system, Disk: disk}.measure(ctx, o, env[disk])
+	env := map[string][]string{figures.SlowDisk: {"LD_PRELOAD=" + library}}
+	for _, disk := range figures.Disks() {
+		for _, system := range figures.Confirmers() {
+			runs, err := runSpeed(ctx, figures.Speed{System: system, Disk: disk}, o, env[disk])
 			if err != nil {
 				return nil, fmt.Errorf("%s, disk: %s: %w", system, disk, err)
 			}
 			for _, s := range runs {
-				fmt.Fprintf(out, "%s, disk: %s: a commit takes %.2f ms, with %d clients %.2f ms, a large one %.0f ms\n", system, disk, s.One, manyClients, s.Many, s.Large)
+				fmt.Fprintf(out, "%s, disk: %s: a commit takes %.2f ms, with %d clients %.2f ms, a large one %.0f ms\n", system, disk, s.One, figures.ManyClients, s.Many, s.Large)
 			}
 			all = append(all, runs...)
 		}
@@ -93,8 +69,8 @@ func buildSlowFlush(ctx context.Context, dir string) (string, error) {
 	return library, errors.Join(os.Chmod(dir, 0o755), os.Chmod(library, 0o755)) //nolint:gosec // the servers run as another user
 }
 
-// measure starts the cluster, and makes its runs.
-func (s speed) measure(ctx context.Context, o options, env []string) (runs []speed, err error) {
+// runSpeed starts the cluster, and makes its runs.
+func runSpeed(ctx context.Context, s figures.Speed, o options, env []string) (runs []figures.Speed, err error) {
 	ctx, cancel := context.WithTimeout(ctx, trialLimit)
 	defer cancel()
 	// These are PostgreSQL's defaults, in place of the lab's.
@@ -102,9 +78,9 @@ func (s speed) measure(ctx context.Context, o options, env []string) (runs []spe
 	servers := localpg.Options{Names: nodes(), Major: o.major, Durable: true, Schema: []string{eventTable}, Conf: conf, Env: env}
 	start := startQuorum(quorumKey)
 	switch s.System {
-	case physical:
+	case figures.Physical:
 		start = startPhysical
-	case healerShared:
+	case figures.HealerShared:
 		conf["wal_writer_delay"] = "1ms"
 	}
 	primary, stop, err := start(ctx, o, servers)
@@ -113,7 +89,7 @@ func (s speed) measure(ctx context.Context, o options, env []string) (runs []spe
 	}
 	defer func() { err = errors.Join(err, stop()) }()
 	for range o.runs {
-		if err := s.once(ctx, primary); err != nil {
+		if err := speedOnce(ctx, &s, primary); err != nil {
 			return nil, err
 		}
 		runs = append(runs, s)
@@ -121,12 +97,12 @@ func (s speed) measure(ctx context.Context, o options, env []string) (runs []spe
 	return runs, nil
 }
 
-func (s *speed) once(ctx context.Context, primary *localpg.Server) (err error) {
+func speedOnce(ctx context.Context, s *figures.Speed, primary *localpg.Server) (err error) {
 	for _, m := range []struct {
 		into          *float64
 		clients, rows int
 		length        time.Duration
-	}{{&s.One, 1, 1, commitFor}, {&s.Many, manyClients, 1, commitFor}, {&s.Large, 1, largeRows, 0}} {
+	}{{&s.One, 1, 1, commitFor}, {&s.Many, figures.ManyClients, 1, commitFor}, {&s.Large, 1, figures.LargeRows, 0}} {
 		if err := awaitConfirmers(ctx, primary); err != nil {
 			return err
 		}

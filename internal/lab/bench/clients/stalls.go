@@ -8,13 +8,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
 )
@@ -29,22 +28,7 @@ create table pgbench_accounts as select aid, (aid + 99999) / 100000 as bid, 0 as
 create table pgbench_history (tid int, bid int, aid int, delta int, mtime timestamp, filler char(22), id bigserial primary key);
 alter table pgbench_branches add primary key (bid); alter table pgbench_tellers add primary key (tid); alter table pgbench_accounts add primary key (aid)`
 
-// stalls is one run on disks that flush in 1 ms. The rates are pgbench's transactions a second.
-type stalls struct {
-	System string  `json:"system"`
-	One    float64 `json:"one_client"`
-	Many   float64 `json:"many_clients"`
-	Update job     `json:"update"`
-	Index  job     `json:"index"`
-}
-
-// job has the time of a statement, and that of the longest commit of another client until all servers have applied it.
-type job struct {
-	Seconds float64 `json:"seconds"`
-	Stall   float64 `json:"stall_seconds"`
-}
-
-func measureStalls(ctx context.Context, o options, out io.Writer) (all []stalls, err error) {
+func measureStalls(ctx context.Context, o options, out io.Writer) (all []figures.Stalls, err error) {
 	dir, remove, err := localpg.TempDir(ctx, "healer-flush", func(string) {})
 	if err != nil {
 		return nil, err
@@ -54,8 +38,8 @@ func measureStalls(ctx context.Context, o options, out io.Writer) (all []stalls,
 	if err != nil {
 		return nil, err
 	}
-	for _, system := range []string{physical, healerPrimary} {
-		runs, err := stalls{System: system}.measure(ctx, o, library)
+	for _, system := range []string{figures.Physical, figures.HealerPrimary} {
+		runs, err := runStalls(ctx, figures.Stalls{System: system}, o, library)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", system, err)
 		}
@@ -65,13 +49,13 @@ func measureStalls(ctx context.Context, o options, out io.Writer) (all []stalls,
 	return all, nil
 }
 
-func (s stalls) measure(ctx context.Context, o options, library string) (runs []stalls, err error) {
+func runStalls(ctx context.Context, s figures.Stalls, o options, library string) (runs []figures.Stalls, err error) {
 	servers := localpg.Options{
 		Names: nodes(), Major: o.major, Durable: true, Schema: []string{eventTable, pgbenchTables, "vacuum analyze"}, Env: []string{"LD_PRELOAD=" + library},
 		Conf: map[string]string{"wal_writer_delay": "200ms", "shared_buffers": "512MB", "max_wal_size": "8GB", "checkpoint_timeout": "1h", "autovacuum": "off", "wal_sender_timeout": "60s"},
 	}
 	start := startQuorum(primaryKeys)
-	if s.System == physical {
+	if s.System == figures.Physical {
 		start = startPhysical
 	}
 	primary, stop, err := start(ctx, o, servers)
@@ -80,7 +64,7 @@ func (s stalls) measure(ctx context.Context, o options, library string) (runs []
 	}
 	defer func() { err = errors.Join(err, stop()) }()
 	for range o.runs {
-		if err := s.once(ctx, primary); err != nil {
+		if err := stallsOnce(ctx, &s, primary); err != nil {
 			return nil, err
 		}
 		runs = append(runs, s)
@@ -88,15 +72,15 @@ func (s stalls) measure(ctx context.Context, o options, library string) (runs []
 	return runs, nil
 }
 
-func (s *stalls) once(ctx context.Context, primary *localpg.Server) error {
+func stallsOnce(ctx context.Context, s *figures.Stalls, primary *localpg.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, trialLimit)
 	defer cancel()
 	return errors.Join(
 		pgbench(ctx, primary, 1, &s.One),
-		pgbench(ctx, primary, manyClients, &s.Many),
-		s.Update.run(ctx, primary, "update pgbench_accounts set abalance = abalance + 1 where aid <= 500000"),
-		s.Index.run(ctx, primary, "create unique index concurrently built on pgbench_accounts (md5(aid::text))"),
-		new(job).run(ctx, primary, "drop index built"),
+		pgbench(ctx, primary, figures.ManyClients, &s.Many),
+		timeJob(ctx, &s.Update, primary, "update pgbench_accounts set abalance = abalance + 1 where aid <= 500000"),
+		timeJob(ctx, &s.Index, primary, "create unique index concurrently built on pgbench_accounts (md5(aid::text))"),
+		timeJob(ctx, new(figures.Job), primary, "drop index built"),
 	)
 }
 
@@ -114,8 +98,8 @@ func pgbench(ctx context.Context, primary *localpg.Server, clients int, rate *fl
 	return errors.Join(err, awaitConfirmers(ctx, primary))
 }
 
-// run has the other client commit 20 times a second.
-func (j *job) run(ctx context.Context, primary *localpg.Server, sql string) error {
+// timeJob has the other client commit 20 times a second.
+func timeJob(ctx context.Context, j *figures.Job, primary *localpg.Server, sql string) error {
 	conn, err := primary.Connect(ctx)
 	if err != nil {
 		return err
@@ -136,23 +120,4 @@ func (j *job) run(ctx context.Context, primary *localpg.Server, sql string) erro
 		j.Stall = max(j.Stall, time.Since(began).Seconds())
 	}
 	return errors.Join(err, work.Wait())
-}
-
-// stallsTable has the medians.
-func stallsTable(all []stalls) string {
-	var b strings.Builder
-	b.WriteString("| | physical standbys | Healer | ratio |\n|---|---:|---:|---:|\n")
-	row := func(title string, decimals int, of func(stalls) float64) {
-		with := func(system string) float64 {
-			return median(slices.DeleteFunc(slices.Clone(all), func(s stalls) bool { return s.System != system }), of)
-		}
-		fmt.Fprintf(&b, "| %s | %.*f | %.*f | %.2f |\n", title, decimals, with(physical), decimals, with(healerPrimary), with(healerPrimary)/with(physical))
-	}
-	row("pgbench with one client, transactions a second", 0, func(s stalls) float64 { return s.One })
-	row("pgbench with 16 clients", 0, func(s stalls) float64 { return s.Many })
-	row("a unique index that is built concurrently, s", 2, func(s stalls) float64 { return s.Index.Seconds })
-	row("longest commit beside that index, s", 2, func(s stalls) float64 { return s.Index.Stall })
-	row("an UPDATE of 500,000 rows, s", 2, func(s stalls) float64 { return s.Update.Seconds })
-	row("longest commit beside that UPDATE, s", 2, func(s stalls) float64 { return s.Update.Stall })
-	return b.String()
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localhaproxy"
 	"healer/internal/lab/localnet"
 	"healer/internal/lab/localpg"
@@ -52,7 +53,7 @@ type system interface {
 // trial is one system in one scenario.
 type trial struct {
 	system string
-	scenario
+	figures.Scenario
 }
 
 // site is the network of a trial, with the programs that were started on it.
@@ -99,7 +100,7 @@ func (s *site) connect(ctx context.Context, host string, port int) (*pgx.Conn, e
 	return pgx.ConnectConfig(ctx, cfg)
 }
 
-func (t trial) run(ctx context.Context, o options) (r result, err error) {
+func (t trial) run(ctx context.Context, o options) (r figures.Failover, err error) {
 	ctx, cancel := context.WithTimeout(ctx, trialLimit)
 	defer cancel()
 	dir, remove, err := localpg.TempDir(ctx, "healer-clients", func(string) {})
@@ -107,7 +108,7 @@ func (t trial) run(ctx context.Context, o options) (r result, err error) {
 		return r, err
 	}
 	defer remove()
-	s := &site{dir: dir, rtt: t.rtt, clientPort: frontPort}
+	s := &site{dir: dir, rtt: t.RTT, clientPort: frontPort}
 	s.net, err = localnet.New(append(nodes(), front))
 	if err != nil {
 		return r, err
@@ -115,8 +116,8 @@ func (t trial) run(ctx context.Context, o options) (r result, err error) {
 	defer s.net.Close()
 	s.net.Rule(s.fate)
 	var sys system = &healerCluster{site: s, opts: o, system: t.system}
-	if !isHealer(t.system) {
-		sys = &patroniCluster{site: s, major: o.major, lowest: t.system != patroniDefault, synchronous: waits(t.system)}
+	if !figures.IsHealer(t.system) {
+		sys = &patroniCluster{site: s, major: o.major, lowest: t.system != figures.PatroniDefault, synchronous: figures.Waits(t.system)}
 	}
 	defer func() {
 		if err != nil {
@@ -132,7 +133,7 @@ func (t trial) run(ctx context.Context, o options) (r result, err error) {
 		return r, err
 	}
 	r, err = t.measure(ctx, s, sys)
-	r.System, r.Case = t.system, t.name
+	r.System, r.Case = t.system, t.Name
 	return r, err
 }
 
@@ -149,46 +150,46 @@ func (s *site) startHAProxy(ctx context.Context) error {
 	return err
 }
 
-func (t trial) measure(ctx context.Context, s *site, sys system) (result, error) {
+func (t trial) measure(ctx context.Context, s *site, sys system) (figures.Failover, error) {
 	// Until HAProxy has checked every server, it may send clients to any.
 	if err := postgres.Pause(ctx, 4*haproxy.DefaultInterval); err != nil {
-		return result{}, err
+		return figures.Failover{}, err
 	}
-	if pooled(t.system) {
+	if figures.Pooled(t.system) {
 		if err := s.startPooler(t.system); err != nil {
-			return result{}, err
+			return figures.Failover{}, err
 		}
 	}
 	load := startLoad(ctx, s)
 	defer load.stop()
 	if err := load.awaitWrites(ctx, time.Now()); err != nil {
-		return result{}, err
+		return figures.Failover{}, err
 	}
 	// The fault comes at any moment between two checks and probes.
 	if err := postgres.Pause(ctx, time.Second+rand.N(time.Second)); err != nil { //nolint:gosec // no secret
-		return result{}, err
+		return figures.Failover{}, err
 	}
 	began := time.Now()
 	if err := t.strike(ctx, s, sys); err != nil {
-		return result{}, err
+		return figures.Failover{}, err
 	}
 	if err := load.awaitWrites(ctx, time.Now()); err != nil {
-		return result{}, err
+		return figures.Failover{}, err
 	}
 	load.stop()
 	return load.result(ctx, began)
 }
 
 func (t trial) strike(ctx context.Context, s *site, sys system) error {
-	if t.planned {
+	if t.Planned {
 		return sys.switchover(ctx)
 	}
 	sys.starve()
 	if err := postgres.Pause(ctx, lagFor); err != nil {
 		return err
 	}
-	s.silent.Store(t.silent)
-	return sys.lose(ctx, t.silent)
+	s.silent.Store(t.Silent)
+	return sys.lose(ctx, t.Silent)
 }
 
 // spawn starts a program on a host.

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
 )
@@ -40,22 +41,13 @@ func kinds() []kind {
 	}
 }
 
-// change has the runs of one kind, in milliseconds since the transaction was sent.
-type change struct {
-	Tables    int       `json:"tables"`
-	Kind      string    `json:"kind"`
-	Committed []float64 `json:"committed_ms"`
-	Arrived   []float64 `json:"arrived_ms"`
-	Still     []float64 `json:"still_ms"`
-}
-
-func timeChanges(ctx context.Context, mesh *localpg.Mesh, tables, runs int) (all []change, _ error) {
+func timeChanges(ctx context.Context, mesh *localpg.Mesh, tables, runs int) (all []figures.Change, _ error) {
 	number := 0
 	for _, k := range kinds() {
-		c := change{Tables: tables, Kind: k.name}
+		c := figures.Change{Tables: tables, Kind: k.name}
 		for range runs {
 			number++
-			if err := c.once(ctx, mesh, k, number); err != nil {
+			if err := once(ctx, &c, mesh, k, number); err != nil {
 				return nil, fmt.Errorf("new %s: %w", k.name, err)
 			}
 		}
@@ -65,7 +57,7 @@ func timeChanges(ctx context.Context, mesh *localpg.Mesh, tables, runs int) (all
 }
 
 // once makes a change while the clients run.
-func (c *change) once(ctx context.Context, mesh *localpg.Mesh, k kind, number int) error {
+func once(ctx context.Context, c *figures.Change, mesh *localpg.Mesh, k kind, number int) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	author, err := mesh.Nodes()[number%nodes].Connect(ctx)

@@ -8,12 +8,12 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 )
@@ -31,12 +31,6 @@ type options struct {
 	docs          bool
 }
 
-// results is the content of the results file.
-type results struct {
-	Changes   []change    `json:"changes"`
-	Temporary []temporary `json:"temporary"`
-}
-
 func main() { bench.Main(run) }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
@@ -44,18 +38,14 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	var r results
+	var r figures.DDL
 	for _, tables := range o.tables {
-		if err := r.measure(ctx, o, tables); err != nil {
+		if err := measure(ctx, &r, o, tables); err != nil {
 			return fmt.Errorf("with %d tables: %w", tables, err)
 		}
 	}
-	fmt.Fprint(out, r.changeTable(), "\n", r.temporaryTable())
-	if err := bench.WriteJSON(o.json, r); err != nil || !o.docs {
-		return err
-	}
-	const doc = "docs/performance.md"
-	return errors.Join(bench.Rewrite(doc, "bench-ddl", r.changeTable()), bench.Rewrite(doc, "bench-temporary", r.temporaryTable()))
+	fmt.Fprint(out, r.ChangeTable(), "\n", r.TemporaryTable())
+	return figures.Save(o.json, r, o.docs)
 }
 
 func parse(args []string) (o options, err error) {
@@ -66,7 +56,7 @@ func parse(args []string) (o options, err error) {
 	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version, 17 or later; 0: the newest there is")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
 	flags.StringVar(&o.json, "out", "bench/out/ddl.json", "the file for the results")
-	flags.BoolVar(&o.docs, "docs", false, "rewrite the tables in docs/performance.md")
+	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -81,7 +71,7 @@ func parse(args []string) (o options, err error) {
 }
 
 // measure adds the figures of a cluster with so many tables.
-func (r *results) measure(ctx context.Context, o options, tables int) (err error) {
+func measure(ctx context.Context, r *figures.DDL, o options, tables int) (err error) {
 	servers := bench.WithTables(nodes, o.major, tables)
 	servers.Load = append(servers.Load, beatsSQL)
 	c, err := localcluster.Start(ctx, servers, localcluster.Options{
@@ -116,25 +106,6 @@ func awaitRecording(ctx context.Context, mesh *localpg.Mesh) error {
 		}
 		return nil
 	})
-}
-
-func (r results) changeTable() string {
-	var b strings.Builder
-	b.WriteString("| tables | a new | commits after, ms | is on all nodes after, ms | replication stands still, ms |\n|---:|---|---:|---:|---:|\n")
-	cell := func(ms []float64) string { return fmt.Sprintf("%.0f (%.0f)", bench.Median(ms), slices.Max(ms)) }
-	for _, c := range r.Changes {
-		fmt.Fprintf(&b, "| %d | %s | %s | %s | %s |\n", c.Tables, c.Kind, cell(c.Committed), cell(c.Arrived), cell(c.Still))
-	}
-	return b.String()
-}
-
-func (r results) temporaryTable() string {
-	var b strings.Builder
-	b.WriteString("| a temporary table | without triggers, ms | with them, ms | ratio |\n|---|---:|---:|---:|\n")
-	for _, t := range r.Temporary {
-		fmt.Fprintf(&b, "| %s | %.2f | %.2f | %.2f |\n", t.Form, t.Without, t.With, t.Ratio)
-	}
-	return b.String()
 }
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

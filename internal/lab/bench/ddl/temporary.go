@@ -9,20 +9,13 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
 )
 
 // The session changes between triggers and none in short turns, because the catalogs grow meanwhile.
 const turns, tablesInTurn = 25, 20
-
-// temporary is the time for one table, in milliseconds.
-type temporary struct {
-	Form    string  `json:"form"`
-	Without float64 `json:"without_ms"`
-	With    float64 `json:"with_ms"`
-	Ratio   float64 `json:"ratio"`
-}
 
 // form is a way to make the temporary table %s and to get rid of it. Each has a name of its own: the slots keep the catalog rows of
 // dropped tables, and the time to search those of one name would hide the cost of the triggers.
@@ -43,7 +36,7 @@ func forms() []form {
 const workSQL = `create function pg_temp.work(name text) returns void language plpgsql as $$
 	begin execute 'create temp table ' || name || ' on commit drop as select id, pad from item'; end $$`
 
-func timeTemporary(ctx context.Context, s *localpg.Server) (all []temporary, _ error) {
+func timeTemporary(ctx context.Context, s *localpg.Server) (all []figures.Temporary, _ error) {
 	conn, err := s.Connect(ctx)
 	if err != nil {
 		return nil, err
@@ -62,20 +55,20 @@ func timeTemporary(ctx context.Context, s *localpg.Server) (all []temporary, _ e
 	return all, nil
 }
 
-func (f form) compare(ctx context.Context, conn *pgx.Conn) (temporary, error) {
+func (f form) compare(ctx context.Context, conn *pgx.Conn) (figures.Temporary, error) {
 	times := map[bool][]float64{}
 	var ratios []float64
 	for turn := range turns {
 		for _, triggers := range []bool{turn%2 == 0, turn%2 == 1} {
 			ms, err := f.turn(ctx, conn, triggers)
 			if err != nil {
-				return temporary{}, err
+				return figures.Temporary{}, err
 			}
 			times[triggers] = append(times[triggers], ms)
 		}
 		ratios = append(ratios, times[true][turn]/times[false][turn])
 	}
-	return temporary{Form: f.name, Without: bench.Median(times[false]), With: bench.Median(times[true]), Ratio: bench.Median(ratios)}, nil
+	return figures.Temporary{Form: f.name, Without: bench.Median(times[false]), With: bench.Median(times[true]), Ratio: bench.Median(ratios)}, nil
 }
 
 // turn returns the mean time for one table.

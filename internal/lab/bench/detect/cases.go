@@ -6,48 +6,42 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localnet"
 )
 
 // scenario is one row of the table.
 type scenario struct {
 	name string
-	// text and want are the row's first columns in the documentation.
-	text, want string
-	run        func(ctx context.Context, o options, r *result) error
+	run  func(ctx context.Context, o options, r *figures.Detection) error
 }
 
 func cases() []scenario {
 	all := []scenario{
-		{"postmaster_kill", "postmaster SIGKILL", "p50 <= 150 ms, p99 <= 500 ms", kills(false)},
-		{"postmaster_and_agent_kill", "postmaster and agent SIGKILL", "p50 <= 150 ms, p99 <= 500 ms", kills(true)},
-		{"host_vanishes", "host vanishes (packets dropped, no reset)", "p50 <= 1.5 s, p99 <= 2.5 s", vanish},
-		{"postgres_frozen", "PostgreSQL frozen (SIGSTOP of all its processes)", "p50 <= 2 s, p99 <= 3 s", frozenServer},
+		{"postmaster_kill", kills(false)},
+		{"postmaster_and_agent_kill", kills(true)},
+		{"host_vanishes", vanish},
+		{"postgres_frozen", frozenServer},
 	}
 	for _, s := range []int{1, 2, 5, 10, 30} {
-		all = append(all, scenario{
-			fmt.Sprintf("agent_frozen_%ds", s), fmt.Sprintf("an agent frozen %d s (SIGSTOP)", s), "0 wrong",
-			frozenAgent(time.Duration(s) * time.Second),
-		})
+		all = append(all, scenario{fmt.Sprintf("agent_frozen_%ds", s), frozenAgent(time.Duration(s) * time.Second)})
 	}
-	faults := func(name, text string, f func(localnet.Packet) localnet.Fate) scenario {
-		return scenario{name, text, "0 wrong", faulty(f)}
-	}
+	faults := func(name string, f func(localnet.Packet) localnet.Fate) scenario { return scenario{name, faulty(f)} }
 	return append(all,
-		scenario{"overload_4x", "all cores loaded 4 times over", "0 wrong", overload},
-		faults("one_way_loss", "one-way link loss, n1 to n3", func(p localnet.Packet) localnet.Fate {
+		scenario{"overload_4x", overload},
+		faults("one_way_loss", func(p localnet.Packet) localnet.Fate {
 			if p.From == "n1" && p.To == "n3" {
 				return localnet.Fate{Lost: 1}
 			}
 			return localnet.Fate{}
 		}),
-		faults("udp_loss_30", "30 % UDP loss", func(p localnet.Packet) localnet.Fate {
+		faults("udp_loss_30", func(p localnet.Packet) localnet.Fate {
 			if p.UDP {
 				return localnet.Fate{Lost: 0.3}
 			}
 			return localnet.Fate{}
 		}),
-		faults("latency_300ms", "300 ms latency each way", func(localnet.Packet) localnet.Fate {
+		faults("latency_300ms", func(localnet.Packet) localnet.Fate {
 			return localnet.Fate{Delay: 300 * time.Millisecond}
 		}),
 	)
@@ -97,8 +91,8 @@ func in(ctx context.Context, o options, clusters, groups, trials int, virtual bo
 }
 
 // kills kills a postmaster, or it and its agent at the same instant.
-func kills(agent bool) func(context.Context, options, *result) error {
-	return func(ctx context.Context, o options, r *result) error {
+func kills(agent bool) func(context.Context, options, *figures.Detection) error {
+	return func(ctx context.Context, o options, r *figures.Detection) error {
 		err := in(ctx, o, 2, 0, o.trials, false, func(l *lab, victim string) error {
 			begin, watching := time.Now(), l.nodes
 			if agent {
@@ -149,7 +143,7 @@ func kills(agent bool) func(context.Context, options, *result) error {
 }
 
 // vanish drops every packet from and to a host.
-func vanish(ctx context.Context, o options, r *result) error {
+func vanish(ctx context.Context, o options, r *figures.Detection) error {
 	gone := func(l *lab, victim string) time.Time {
 		begin := time.Now()
 		l.net.Rule(func(p localnet.Packet) localnet.Fate {
@@ -182,7 +176,7 @@ func vanish(ctx context.Context, o options, r *result) error {
 }
 
 // frozenServer stops every process of a server.
-func frozenServer(ctx context.Context, o options, r *result) error {
+func frozenServer(ctx context.Context, o options, r *figures.Detection) error {
 	return in(ctx, o, o.clusters, 0, o.trials, false, func(l *lab, victim string) error {
 		begin := time.Now()
 		if err := l.mesh.Node(victim).Freeze(ctx); err != nil {
@@ -202,8 +196,8 @@ func frozenServer(ctx context.Context, o options, r *result) error {
 const settleAfter = 1500 * time.Millisecond
 
 // frozenAgent stops an agent for a while; its server keeps running.
-func frozenAgent(d time.Duration) func(context.Context, options, *result) error {
-	return func(ctx context.Context, o options, r *result) error {
+func frozenAgent(d time.Duration) func(context.Context, options, *figures.Detection) error {
+	return func(ctx context.Context, o options, r *figures.Detection) error {
 		return in(ctx, o, 12, 12, o.trials, false, func(l *lab, victim string) error {
 			begin := time.Now()
 			for _, a := range l.clusters {
@@ -229,8 +223,8 @@ func frozenAgent(d time.Duration) func(context.Context, options, *result) error 
 const faultFor = 3 * time.Second
 
 // faulty makes a network fault in which no node has failed.
-func faulty(f func(localnet.Packet) localnet.Fate) func(context.Context, options, *result) error {
-	return func(ctx context.Context, o options, r *result) error {
+func faulty(f func(localnet.Packet) localnet.Fate) func(context.Context, options, *figures.Detection) error {
+	return func(ctx context.Context, o options, r *figures.Detection) error {
 		return in(ctx, o, o.clusters, o.clusters, o.trials, true, func(l *lab, _ string) error {
 			begin := time.Now()
 			l.net.Rule(f)
@@ -248,7 +242,7 @@ func faulty(f func(localnet.Packet) localnet.Fate) func(context.Context, options
 
 // overload runs four busy processes for each core, in a hundred slices of the configured
 // time.
-func overload(ctx context.Context, o options, r *result) error {
+func overload(ctx context.Context, o options, r *figures.Detection) error {
 	l, err := newLab(ctx, o, 1, 1, false)
 	if err != nil {
 		return err

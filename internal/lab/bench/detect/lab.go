@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localnet"
 	"healer/internal/lab/localpg"
 )
@@ -128,7 +129,7 @@ func (l *lab) reset() {
 }
 
 // seen waits until the given agents of each cluster have judged the victim failed.
-func (l *lab) seen(ctx context.Context, r *result, victim string, agents []string, since time.Time) error {
+func (l *lab) seen(ctx context.Context, r *figures.Detection, victim string, agents []string, since time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, seeLimit)
 	defer cancel()
 	g, ctx := errgroup.WithContext(ctx)
@@ -149,7 +150,7 @@ func (l *lab) seen(ctx context.Context, r *result, victim string, agents []strin
 
 // tally adds a trial of every cluster, and of every plain group: whether it judged a node
 // failed that had not.
-func (l *lab) tally(r *result, victim string, since time.Time) {
+func (l *lab) tally(r *figures.Detection, victim string, since time.Time) {
 	for _, a := range l.clusters {
 		r.Trials++
 		if a.wrong(victim, since) > 0 {

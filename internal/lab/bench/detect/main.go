@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 )
 
 type options struct {
@@ -23,8 +24,7 @@ type options struct {
 	clusters int
 	load     time.Duration
 	out      string
-	docs     string
-	plot     string
+	docs     bool
 	healer   string
 
 	// For child processes of this program.
@@ -46,8 +46,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	flags.IntVar(&o.clusters, "clusters", 4, "the clusters of agents that see one fault, where it is not a death")
 	flags.DurationVar(&o.load, "load", 10*time.Minute, "for how long the cores are loaded")
 	flags.StringVar(&o.out, "out", "bench/out/detect.json", "the file of the results; cases that are not measured stay in it")
-	flags.StringVar(&o.docs, "docs", "", "the document whose marked tables are rewritten, such as bench/detection.md")
-	flags.StringVar(&o.plot, "plot", "", "the file for the plot, such as bench/detection.svg")
+	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	flags.StringVar(&o.healer, "healer", "bin/healer", "the program to measure")
 	flags.StringVar(&o.member, "member", "", "for this program's own use")
 	flags.BoolVar(&o.burn, "burn", false, "for this program's own use")
@@ -74,7 +73,8 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if err := measure(ctx, o, &b); err != nil {
 		return err
 	}
-	return publish(o, b)
+	fmt.Fprint(out, "\n", b.Table())
+	return figures.Save(o.out, b, o.docs)
 }
 
 // runMembersFile runs the members that a file describes.
@@ -92,15 +92,15 @@ func runMembersFile(ctx context.Context, file string, out io.Writer) error {
 
 // measure runs the cases, one after another, and writes the file after each. When a case
 // fails, the others still run.
-func measure(ctx context.Context, o options, b *book) error {
+func measure(ctx context.Context, o options, b *figures.Detections) error {
 	var failed []string
 	for _, c := range cases() {
-		old, had := b.find(c.name)
+		old, had := find(*b, c.name)
 		if !wanted(o.only, c.name) || (o.resume && had && old.Trials >= o.trials) {
 			continue
 		}
 		fmt.Fprintf(o.log, "%s %s ...\n", time.Now().Format(time.TimeOnly), c.name)
-		r := result{Name: c.name}
+		r := figures.Detection{Name: c.name}
 		if err := c.run(ctx, o, &r); err != nil {
 			fmt.Fprintf(o.log, "  FAILED: %v\n", err)
 			failed = append(failed, c.name)
@@ -109,12 +109,12 @@ func measure(ctx context.Context, o options, b *book) error {
 			}
 			continue
 		}
-		for _, f := range []*figures{&r.figures, r.Lan, r.Tuned} {
-			f.conclude()
+		for _, f := range []*figures.Outcome{&r.Outcome, r.Lan, r.Tuned} {
+			conclude(f)
 		}
-		fmt.Fprintf(o.log, "  %s\n", row(c, r))
-		b.put(r)
-		if err := b.write(o.out); err != nil {
+		fmt.Fprintf(o.log, "  %s", r.Row())
+		put(b, r)
+		if err := bench.WriteJSON(o.out, b); err != nil {
 			return err
 		}
 	}

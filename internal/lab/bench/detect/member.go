@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localnet"
 )
 
@@ -191,9 +192,9 @@ func (m *members) reset() {
 }
 
 // tally adds a trial of every group: whether it judged a living member failed.
-func (m *members) tally(r *result, victim string, since time.Time) {
+func (m *members) tally(r *figures.Detection, victim string, since time.Time) {
 	for tuned, ws := range m.watches {
-		p := r.plain(tuned)
+		p := plain(r, tuned)
 		for _, w := range ws {
 			p.Trials++
 			if w.wrong(victim, since) > 0 {
@@ -204,14 +205,14 @@ func (m *members) tally(r *result, victim string, since time.Time) {
 }
 
 // await waits until every group's survivors have judged the victim failed.
-func (m *members) await(ctx context.Context, r *result, victim string, since time.Time) error {
+func (m *members) await(ctx context.Context, r *figures.Detection, victim string, since time.Time) error {
 	for tuned, ws := range m.watches {
 		for _, w := range ws {
 			at, err := w.all(ctx, others(m.nodes, victim), []string{victim}, failed)
 			if err != nil {
 				return err
 			}
-			p := r.plain(tuned)
+			p := plain(r, tuned)
 			p.Samples = append(p.Samples, ms(at.Sub(since)))
 		}
 	}

@@ -9,39 +9,16 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 )
 
-// figures are the outcome of a number of trials.
-type figures struct {
-	Trials int `json:"trials"`
-	// P50 and P99 are from the fault to the last survivor's verdict, in ms; 0
-	// where nothing is to be detected.
-	P50 float64 `json:"p50_ms"`
-	P99 float64 `json:"p99_ms"`
-	// Wrong is the number of trials in which an observer judged a node failed that had
-	// not.
-	Wrong   int       `json:"wrong"`
-	Samples []float64 `json:"samples_ms,omitempty"`
-}
-
-// result is one case.
-type result struct {
-	Name string `json:"name"`
-	figures
-	// Lan and Tuned are plain memberlist, with its defaults for a LAN and with the
-	// agents' intervals; nil where it was not measured.
-	Lan   *figures `json:"memberlist_lan,omitempty"`
-	Tuned *figures `json:"memberlist_tuned,omitempty"`
-}
-
-func (r *result) plain(tuned bool) *figures {
+func plain(r *figures.Detection, tuned bool) *figures.Outcome {
 	p := &r.Lan
 	if tuned {
 		p = &r.Tuned
 	}
 	if *p == nil {
-		*p = &figures{}
+		*p = &figures.Outcome{}
 	}
 	return *p
 }
@@ -49,7 +26,7 @@ func (r *result) plain(tuned bool) *figures {
 func ms(d time.Duration) float64 { return math.Round(float64(d.Microseconds())/100) / 10 }
 
 // conclude calculates the percentiles.
-func (f *figures) conclude() {
+func conclude(f *figures.Outcome) {
 	if f == nil || len(f.Samples) == 0 {
 		return
 	}
@@ -64,13 +41,8 @@ func percentile(sorted []float64, share float64) float64 {
 	return sorted[max(int(math.Ceil(share*float64(len(sorted))))-1, 0)]
 }
 
-// book is the file of results.
-type book struct {
-	Cases []result `json:"cases"`
-}
-
-func readBook(file string) (book, error) {
-	var b book
+func readBook(file string) (figures.Detections, error) {
+	var b figures.Detections
 	data, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return b, nil
@@ -81,11 +53,9 @@ func readBook(file string) (book, error) {
 	return b, err
 }
 
-func (b book) write(file string) error { return bench.WriteJSON(file, b) }
-
 // put replaces the case of that name, or adds it, in the order of the cases.
-func (b *book) put(r result) {
-	if i := slices.IndexFunc(b.Cases, func(o result) bool { return o.Name == r.Name }); i >= 0 {
+func put(b *figures.Detections, r figures.Detection) {
+	if i := slices.IndexFunc(b.Cases, func(o figures.Detection) bool { return o.Name == r.Name }); i >= 0 {
 		b.Cases[i] = r
 	} else {
 		b.Cases = append(b.Cases, r)
@@ -94,13 +64,13 @@ func (b *book) put(r result) {
 	for i, c := range cases() {
 		order[c.name] = i
 	}
-	slices.SortStableFunc(b.Cases, func(x, y result) int { return order[x.Name] - order[y.Name] })
+	slices.SortStableFunc(b.Cases, func(x, y figures.Detection) int { return order[x.Name] - order[y.Name] })
 }
 
-func (b book) find(name string) (result, bool) {
-	i := slices.IndexFunc(b.Cases, func(r result) bool { return r.Name == name })
+func find(b figures.Detections, name string) (figures.Detection, bool) {
+	i := slices.IndexFunc(b.Cases, func(r figures.Detection) bool { return r.Name == name })
 	if i < 0 {
-		return result{}, false
+		return figures.Detection{}, false
 	}
 	return b.Cases[i], true
 }

@@ -17,6 +17,7 @@ import (
 
 	"healer/api"
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
@@ -31,15 +32,6 @@ type options struct {
 	docs          bool
 }
 
-// result is one size of the table.
-type result struct {
-	Rows int `json:"rows"`
-	// Seconds has each run.
-	Seconds []float64 `json:"seconds"`
-}
-
-func (r result) median() float64 { return r.Seconds[len(r.Seconds)/2] }
-
 func main() { bench.Main(run) }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
@@ -47,11 +39,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	var results struct {
-		Tail  int      `json:"tail_rows"`
-		Cases []result `json:"cases"`
-	}
-	results.Tail = o.tail
+	results := figures.Promotions{Tail: o.tail}
 	for _, rows := range o.rows {
 		r, err := measure(ctx, o, rows)
 		if err != nil {
@@ -60,16 +48,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		fmt.Fprintf(out, "%d rows: %.2f s\n", rows, r.Seconds)
 		results.Cases = append(results.Cases, r)
 	}
-	var b strings.Builder
-	b.WriteString("| rows of the table | promotion to all rows equal, s | ratio to the first |\n|---:|---:|---:|\n")
-	for _, c := range results.Cases {
-		fmt.Fprintf(&b, "| %d | %.1f | %.2f |\n", c.Rows, c.median(), c.median()/results.Cases[0].median())
-	}
-	fmt.Fprint(out, b.String())
-	if err := bench.WriteJSON(o.json, results); err != nil || !o.docs {
-		return err
-	}
-	return bench.Rewrite("docs/performance.md", "bench-failover", b.String())
+	fmt.Fprint(out, results.Table())
+	return figures.Save(o.json, results, o.docs)
 }
 
 func parse(args []string) (o options, err error) {
@@ -81,7 +61,7 @@ func parse(args []string) (o options, err error) {
 	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version, 17 or later; 0: the newest there is")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
 	flags.StringVar(&o.json, "out", "bench/out/failover.json", "the file for the results")
-	flags.BoolVar(&o.docs, "docs", false, "rewrite the table in docs/performance.md")
+	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -103,7 +83,7 @@ type cluster struct {
 	next, tail int
 }
 
-func measure(ctx context.Context, o options, rows int) (r result, err error) {
+func measure(ctx context.Context, o options, rows int) (r figures.Promotion, err error) {
 	r.Rows = rows
 	started, err := localcluster.Start(ctx, localpg.Options{
 		Major: o.major, Conf: map[string]string{"shared_buffers": "256MB", "max_wal_size": "8GB"},

@@ -23,14 +23,14 @@ type options struct {
 	// tables are those that nobody writes, beside those that are written.
 	tables int
 	// touched is how many tables the gap's rows are spread over, rtt the round-trip time between any two nodes.
-	touched        int
-	rtt            time.Duration
-	durable        bool
-	program        string
-	out, svg, docs string
-	kill           string
-	keep           string
-	limit          time.Duration
+	touched       int
+	rtt           time.Duration
+	durable, docs bool
+	program       string
+	out, svg      string
+	kill          string
+	keep          string
+	limit         time.Duration
 	// filled are the sizes of the table for a race against ace, fill that of this cluster.
 	filled []int
 	fill   int
@@ -57,11 +57,12 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	r := summarize(rounds, o)
-	return errors.Join(err, r.table(out), r.write(o), r.failed())
+	fmt.Fprint(out, r.Table())
+	return errors.Join(err, write(r, o), failed(r))
 }
 
 func parse(args []string) (o options, err error) {
-	docs, filled := false, ""
+	filled := ""
 	flags := flag.NewFlagSet("heal", flag.ContinueOnError)
 	flags.IntVar(&o.runs, "runs", 100, "how many nodes are killed, one after the other")
 	flags.IntVar(&o.rows, "rows", 10_000, "rows that the lost node wrote and one survivor lacks")
@@ -79,12 +80,9 @@ func parse(args []string) (o options, err error) {
 	flags.DurationVar(&o.limit, "limit", 2*time.Minute, "the longest that each part of a run may take")
 	flags.StringVar(&filled, "filled", "", "sizes of the table, with commas: heal with each, beside pgEdge ACE if -ace names it")
 	flags.StringVar(&o.ace, "ace", "", "the program of pgEdge ACE")
-	flags.BoolVar(&docs, "docs", false, "rewrite the table in docs/performance.md, between marks such as bench-heal or bench-heal-80ms-200tables")
+	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return o, err
-	}
-	if docs {
-		o.docs = "docs/performance.md"
 	}
 	for size := range strings.FieldsFuncSeq(filled, func(r rune) bool { return r == ',' }) {
 		rows, err := strconv.Atoi(size)

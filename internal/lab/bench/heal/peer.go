@@ -6,32 +6,16 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 	"time"
 
 	"healer/internal/lab/bench/ace"
-	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localpg"
 )
 
-// contest is one size of the table: how long it takes from the kill until the survivors
-// are equal, with Healer, and with pgEdge ACE when it is started at the same instant.
-type contest struct {
-	Rows   int     `json:"rows"`
-	Healer float64 `json:"healer_s"`
-	Peer   float64 `json:"peer_s,omitempty"`
-	// Ratio is how many times as long the peer takes.
-	Ratio float64 `json:"ratio,omitempty"`
-}
-
 // races runs a contest for each size, and writes the results.
 func races(ctx context.Context, o options, out io.Writer) error {
-	var results struct {
-		Gap int `json:"gap_rows"`
-		setting
-		Cases []contest `json:"cases"`
-	}
-	results.Gap, results.setting = o.rows, o.setting()
+	results := figures.Races{Gap: o.rows, Setting: o.setting()}
 	for _, rows := range o.filled {
 		o.fill = rows
 		r, err := race(ctx, o, out)
@@ -40,26 +24,13 @@ func races(ctx context.Context, o options, out io.Writer) error {
 		}
 		results.Cases = append(results.Cases, r)
 	}
-	table := contests(results.Cases)
-	fmt.Fprint(out, "\n", table)
-	if err := bench.WriteJSON(results.file(o.out), results); err != nil || o.docs == "" {
-		return err
-	}
-	return bench.Rewrite(o.docs, results.place("bench-peer"), table)
-}
-
-func contests(all []contest) string {
-	var b strings.Builder
-	b.WriteString("| rows of the table | Healer s | ACE s | ratio |\n|---:|---:|---:|---:|\n")
-	for _, c := range all {
-		fmt.Fprintf(&b, "| %d | %.2f | %.2f | %.1f |\n", c.Rows, c.Healer, c.Peer, c.Ratio)
-	}
-	return b.String()
+	fmt.Fprint(out, "\n", results.Table())
+	return figures.Save(o.file(o.out), results, o.docs)
 }
 
 // race measures several rounds of Healer, of which it takes the median, and then ACE on
 // the same servers.
-func race(ctx context.Context, o options, out io.Writer) (r contest, err error) {
+func race(ctx context.Context, o options, out io.Writer) (r figures.Contest, err error) {
 	c, err := newCluster(ctx, o, out)
 	if err != nil {
 		return r, err
@@ -70,10 +41,10 @@ func race(ctx context.Context, o options, out io.Writer) (r contest, err error) 
 		return r, err
 	}
 	healed := summarize(rounds, o)
-	if err := healed.failed(); err != nil {
+	if err := failed(healed); err != nil {
 		return r, err
 	}
-	r = contest{Rows: o.fill, Healer: healed.P50 / 1000}
+	r = figures.Contest{Rows: o.fill, Healer: healed.P50 / 1000}
 	if o.ace == "" {
 		return r, nil
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"healer/internal/lab/bench/figures"
 )
 
 func TestPercentile(t *testing.T) {
@@ -45,7 +47,7 @@ func rounds() []round {
 	for i, ms := range []int{900, 700, 5000, 1100} {
 		out = append(out, round{
 			lost: "n1", converged: i != 2, total: time.Duration(ms) * time.Millisecond,
-			phases: map[string]time.Duration{phaseDetect: time.Duration(ms/2) * time.Millisecond, "verify": 20 * time.Millisecond},
+			phases: map[string]time.Duration{figures.PhaseDetect: time.Duration(ms/2) * time.Millisecond, "verify": 20 * time.Millisecond},
 		})
 	}
 	return out
@@ -54,10 +56,10 @@ func rounds() []round {
 func TestARunThatDidNotConvergeIsReported(t *testing.T) {
 	t.Parallel()
 	r := summarize(rounds(), options{rows: 10_000, nodes: 3})
-	if r.Runs != 4 || r.Converged || r.ConvergedRuns != 3 || r.P50 != 900 || r.P99 != 1100 || r.failed() == nil {
-		t.Errorf("%+v, %v", r, r.failed())
+	if r.Runs != 4 || r.Converged || r.ConvergedRuns != 3 || r.P50 != 900 || r.P99 != 1100 || failed(r) == nil {
+		t.Errorf("%+v, %v", r, failed(r))
 	}
-	if diff := cmp.Diff(spread{P50: 450, P99: 550}, r.Phases[phaseDetect]); diff != "" {
+	if diff := cmp.Diff(figures.Spread{P50: 450, P99: 550}, r.Phases[figures.PhaseDetect]); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -65,19 +67,10 @@ func TestARunThatDidNotConvergeIsReported(t *testing.T) {
 func TestFiles(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	o := options{
-		rows: 10_000, nodes: 3, out: filepath.Join(dir, "out", "heal.json"), svg: filepath.Join(dir, "out", "heal.svg"),
-		docs: filepath.Join(dir, "doc.md"),
-	}
-	page := "before\n" + "<!-- bench-heal -->\nold figures\n<!-- end bench-heal -->\nafter\n"
-	if err := os.WriteFile(o.docs, []byte(page), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	o := options{rows: 10_000, nodes: 3, out: filepath.Join(dir, "out", "heal.json"), svg: filepath.Join(dir, "out", "heal.svg")}
 	all := rounds()
-	for range 2 { // a second writing finds its lines again
-		if err := summarize(append(all[:2:2], all[3]), o).write(o); err != nil {
-			t.Fatal(err)
-		}
+	if err := write(summarize(append(all[:2:2], all[3]), o), o); err != nil {
+		t.Fatal(err)
 	}
 	var doc struct {
 		Runs      int                           `json:"runs"`
@@ -96,7 +89,7 @@ func TestFiles(t *testing.T) {
 	if err := json.Unmarshal(read(o.out), &doc); err != nil {
 		t.Fatal(err)
 	}
-	if doc.Runs != 3 || doc.P50 != 900 || doc.P99 != 1100 || !doc.Converged || len(doc.Phases) != len(phaseNames()) {
+	if doc.Runs != 3 || doc.P50 != 900 || doc.P99 != 1100 || !doc.Converged || len(doc.Phases) != len(figures.Phases()) {
 		t.Errorf("%+v", doc)
 	}
 	x := xml.NewDecoder(strings.NewReader(string(read(o.svg))))
@@ -106,11 +99,6 @@ func TestFiles(t *testing.T) {
 		} else if err != nil {
 			t.Fatal(err)
 		}
-	}
-	got := string(read(o.docs))
-	if !strings.HasPrefix(got, "before\n") || !strings.HasSuffix(got, "\nafter\n") || strings.Contains(got, "old") ||
-		strings.Count(got, "| kill to recovery.verified | 900 | 1100 |") != 1 {
-		t.Errorf("the document is\n%s", got)
 	}
 }
 
@@ -137,7 +125,7 @@ func TestEachSettingHasItsOwnFiles(t *testing.T) {
 		"out/heal-0.5ms.json":          {touched: 1, rtt: 500 * time.Microsecond},
 		"out/heal-80ms-200tables.json": {touched: 200, rtt: 80 * time.Millisecond},
 	} {
-		if got := o.setting().file("out/heal.json"); got != want {
+		if got := o.file("out/heal.json"); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"healer/events"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localpg"
 )
 
@@ -18,19 +19,6 @@ const rowsPerTransaction = 8
 
 // perRun is how many ids are reserved for each run.
 const perRun = 10_000_000
-
-// The phases in their order.
-const (
-	phaseDetect  = "detect"
-	phasePlan    = "plan"
-	phasePublish = "tell"
-)
-
-// phaseNames returns all of them: until node.failed; from there until the first step; the
-// steps by kind; and from the verdict until the event arrives.
-func phaseNames() []string {
-	return []string{phaseDetect, phasePlan, "fence", "observe", "clone", "advance", "subscribe", "verify", phasePublish}
-}
 
 // round is the result of one run.
 type round struct {
@@ -44,8 +32,8 @@ type round struct {
 
 // String describes a run in one line.
 func (r round) String() string {
-	parts := make([]string, 0, len(phaseNames()))
-	for _, n := range phaseNames() {
+	parts := make([]string, 0, len(figures.Phases()))
+	for _, n := range figures.Phases() {
 		parts = append(parts, fmt.Sprintf("%s %d", n, r.phases[n].Milliseconds()))
 	}
 	return fmt.Sprintf("%d ms (%s)", r.total.Milliseconds(), strings.Join(parts, ", "))
@@ -155,12 +143,12 @@ func (c *cluster) watch(ctx context.Context, r *round, killed time.Time) error {
 	r.total, r.carried = verified.at.Sub(killed), v.TransactionsRecovered
 	// Agents and bench share this machine's clock.
 	steps := time.Duration(v.DurationMS) * time.Millisecond
-	r.phases[phaseDetect] = failed.event.Time.Sub(killed)
-	r.phases[phasePlan] = max(0, verified.event.Time.Sub(failed.event.Time)-steps)
+	r.phases[figures.PhaseDetect] = failed.event.Time.Sub(killed)
+	r.phases[figures.PhasePlan] = max(0, verified.event.Time.Sub(failed.event.Time)-steps)
 	for kind, ms := range v.PhasesMS {
 		r.phases[kind] = time.Duration(ms) * time.Millisecond
 	}
-	r.phases[phasePublish] = max(0, verified.at.Sub(verified.event.Time))
+	r.phases[figures.PhasePublish] = max(0, verified.at.Sub(verified.event.Time))
 	return nil
 }
 

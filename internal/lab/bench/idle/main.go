@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 )
 
 type options struct {
@@ -35,7 +36,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	var r results
+	var r figures.Idle
 	for _, n := range o.nodes {
 		c, err := measure(ctx, o, n, out)
 		if err != nil {
@@ -43,12 +44,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		}
 		r.Cases = append(r.Cases, c)
 	}
-	table := r.table()
-	fmt.Fprint(out, table)
-	if err := bench.WriteJSON(o.json, r); err != nil || !o.docs {
-		return err
-	}
-	return bench.Rewrite("docs/performance.md", "bench-idle", table)
+	fmt.Fprint(out, r.Table())
+	return figures.Save(o.json, r, o.docs)
 }
 
 func parse(args []string) (o options, err error) {
@@ -63,7 +60,7 @@ func parse(args []string) (o options, err error) {
 	flags.IntVar(&o.tables, "tables", 1, "how many tables the database has")
 	flags.IntVar(&o.changes, "changes", 0, "run with schema.heal: auto, and afterwards time so many additive schema changes")
 	flags.StringVar(&o.json, "out", "bench/out/idle.json", "the file for the results")
-	flags.BoolVar(&o.docs, "docs", false, "rewrite the table in docs/performance.md")
+	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -75,30 +72,4 @@ func parse(args []string) (o options, err error) {
 		o.nodes = append(o.nodes, size)
 	}
 	return o, nil
-}
-
-// results is the content of the results file.
-type results struct {
-	Cases []result `json:"cases"`
-}
-
-// result is that of one cluster. All figures are for each node, without what the servers
-// do by themselves.
-type result struct {
-	Nodes      int     `json:"nodes"`
-	Agent      float64 `json:"agent_cpu_pct"`
-	Server     float64 `json:"server_cpu_pct"`
-	Statements float64 `json:"statements_per_s"`
-	Sessions   float64 `json:"sessions"`
-	LogLines   float64 `json:"log_lines_per_min"`
-	WAL        float64 `json:"wal_bytes_per_min"`
-}
-
-func (r results) table() string {
-	var b strings.Builder
-	b.WriteString("| nodes | agent, % of a core | its servers, % of a core | statements a second | sessions | log lines a minute | WAL a minute |\n|---|---|---|---|---|---|---|\n")
-	for _, c := range r.Cases {
-		fmt.Fprintf(&b, "| %d | %.1f | %.1f | %.1f | %.0f | %.1f | %.1f kB |\n", c.Nodes, c.Agent, c.Server, c.Statements, c.Sessions, c.LogLines, c.WAL/1000)
-	}
-	return b.String()
 }

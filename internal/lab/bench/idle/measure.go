@@ -9,61 +9,62 @@ import (
 	"time"
 
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
 )
 
 // measure measures a cluster without agents, and then with them.
-func measure(ctx context.Context, o options, nodes int, out io.Writer) (_ result, err error) {
+func measure(ctx context.Context, o options, nodes int, out io.Writer) (_ figures.IdleCluster, err error) {
 	mesh, err := localpg.StartMesh(ctx, bench.WithTables(nodes, o.major, o.tables))
 	if err != nil {
-		return result{}, err
+		return figures.IdleCluster{}, err
 	}
 	defer func() { err = errors.Join(err, mesh.Close()) }()
 	alone, err := span(ctx, min(o.length, time.Minute), mesh, nil)
 	if err != nil {
-		return result{}, err
+		return figures.IdleCluster{}, err
 	}
 	if o.before != "" {
 		earlier, err := withAgents(ctx, options{program: o.before, length: o.length, rest: o.rest}, mesh, alone, out)
 		if err != nil {
-			return result{}, err
+			return figures.IdleCluster{}, err
 		}
-		fmt.Fprintf(out, "%s:\n%s\n", o.before, results{[]result{earlier}}.table())
+		fmt.Fprintf(out, "%s:\n%s\n", o.before, figures.Idle{Cases: []figures.IdleCluster{earlier}}.Table())
 	}
 	return withAgents(ctx, o, mesh, alone, out)
 }
 
 // withAgents measures what the agents of a program add to what the servers do alone.
-func withAgents(ctx context.Context, o options, mesh *localpg.Mesh, alone reading, out io.Writer) (_ result, err error) {
+func withAgents(ctx context.Context, o options, mesh *localpg.Mesh, alone reading, out io.Writer) (_ figures.IdleCluster, err error) {
 	nodes, agents := len(mesh.Names()), localcluster.Options{Program: o.program, Enter: bench.AsService}
 	if o.changes > 0 {
 		agents.Settings = "schema: {heal: auto}\n"
 	}
 	c, err := localcluster.On(ctx, mesh, agents)
 	if err != nil {
-		return result{}, err
+		return figures.IdleCluster{}, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
 	if err := bench.StartAgents(ctx, c); err != nil {
-		return result{}, err
+		return figures.IdleCluster{}, err
 	}
 	if err := postgres.Pause(ctx, o.rest); err != nil {
-		return result{}, err
+		return figures.IdleCluster{}, err
 	}
 	with, err := span(ctx, o.length, c.Mesh, c.Agents())
 	if err != nil {
-		return result{}, err
+		return figures.IdleCluster{}, err
 	}
 	per := func(with, alone float64, scale float64) float64 { return max(0, with-alone) * scale / float64(nodes) }
-	rest := result{
+	rest := figures.IdleCluster{
 		Nodes: nodes, Agent: per(with.agents, 0, 100), Server: per(with.servers, alone.servers, 100),
 		Statements: per(with.statements, alone.statements, 1), Sessions: with.sessions / float64(nodes),
 		LogLines: per(with.lines, alone.lines, 60), WAL: per(with.wal, alone.wal, 60),
 	}
 	if o.changes > 0 { // with many tables these take long
-		fmt.Fprintf(out, "%s:\n%s\n", o.program, results{[]result{rest}}.table())
+		fmt.Fprintf(out, "%s:\n%s\n", o.program, figures.Idle{Cases: []figures.IdleCluster{rest}}.Table())
 	}
 	return rest, timeChanges(ctx, c, o.changes, out)
 }

@@ -22,6 +22,7 @@ import (
 	"healer/chaos/scenario"
 	"healer/chaos/soak"
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/mutants"
 )
 
@@ -104,16 +105,12 @@ func soakAll(ctx context.Context, o options, out io.Writer) error {
 
 // writeTable writes the table, and returns an error when a mutant was not caught.
 func writeTable(o options) error {
-	results, err := kept(o.out)
+	results, err := figures.ReadMutants(o.out)
 	if err != nil {
 		return err
 	}
-	place := func(c report.Caught) int {
-		return slices.IndexFunc(mutants.All(), func(m mutants.Mutant) bool { return m.Name == c.Mutant })
-	}
-	slices.SortStableFunc(results, func(a, b report.Caught) int { return cmp.Compare(place(a), place(b)) })
 	if o.docs != "" {
-		if err := report.RewriteMutants(o.docs, results); err != nil {
+		if err := figures.WriteMutants(o.docs, results); err != nil {
 			return err
 		}
 	}
@@ -232,31 +229,9 @@ func broken(l report.Result) []string {
 	return all
 }
 
-// kept reads the results so far.
-func kept(path string) ([]report.Caught, error) {
-	f, err := os.Open(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }()
-	var all []report.Caught
-	for dec := json.NewDecoder(f); ; {
-		var c report.Caught
-		if err := dec.Decode(&c); errors.Is(err, io.EOF) {
-			return all, nil
-		} else if err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
-		}
-		all = append(all, c)
-	}
-}
-
 // keep writes a result, and replaces an earlier one of the same mutant.
 func keep(path string, c report.Caught) error {
-	all, err := kept(path)
+	all, err := figures.ReadMutants(path)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/server/wal"
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localpg"
 	"healer/topology"
 )
@@ -31,7 +32,7 @@ type cluster struct {
 	seeded                  bool
 	made                    int
 	// cpu is the processor time of the last replay.
-	cpu usage
+	cpu figures.Usage
 }
 
 const (
@@ -264,7 +265,7 @@ func (c *cluster) replay(ctx context.Context, clone, spill string) (report apply
 	defer func() { err = errors.Join(err, stream.Close(ctx)) }()
 	before := ownCPU()
 	defer func() {
-		c.cpu = usage{Source: bench.CPU(int(repl.PID())), Agent: ownCPU() - before, Laggard: bench.CPU(int(conn.PID()))}
+		c.cpu = figures.Usage{Source: bench.CPU(int(repl.PID())), Agent: ownCPU() - before, Laggard: bench.CPU(int(conn.PID()))}
 	}()
 	report, touched, err := replay.Replay(ctx, session, stream, replay.Gap{
 		Origin: "lost", Source: "source", SourceOrigin: c.sourceOrigin, Floor: c.floor, Watermark: c.watermark,

@@ -5,18 +5,9 @@ import (
 	"syscall"
 
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localpg"
 )
-
-// usage is the processor time, in seconds, that a replay took in each place. It shows
-// what limits the replay, and hardly depends on the machine's other work.
-type usage struct {
-	// Source is the walsender that decodes, Agent is healer, Laggard the
-	// processes that apply.
-	Source  float64 `json:"source_s"`
-	Agent   float64 `json:"agent_s,omitempty"`
-	Laggard float64 `json:"laggard_s"`
-}
 
 // ownCPU returns the processor time of this process.
 func ownCPU() float64 {
@@ -30,8 +21,8 @@ func ownCPU() float64 {
 
 // nativeCPU returns the processor time of PostgreSQL's own apply, including its parallel
 // workers.
-func (c *cluster) nativeCPU(ctx context.Context, slot string) (usage, error) {
-	var u usage
+func (c *cluster) nativeCPU(ctx context.Context, slot string) (figures.Usage, error) {
+	var u figures.Usage
 	sender, err := localpg.Column[int32](ctx, c.lost, `select active_pid from pg_replication_slots where slot_name = $1`, slot)
 	if err != nil {
 		return u, err

@@ -13,9 +13,9 @@ import (
 	"runtime/pprof"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 )
 
 type options struct {
@@ -27,6 +27,7 @@ type options struct {
 	healerOnly bool
 	memory     bool
 	latency    bool
+	docs       bool
 	// spill is this run's own directory.
 	spill string
 }
@@ -44,6 +45,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	flags.BoolVar(&o.healerOnly, "healer-only", false, "leave PostgreSQL's own apply out, for profiles")
 	flags.BoolVar(&o.memory, "memory", false, "replay one transaction of 5,000,000 rows instead, and print the resident memory")
 	flags.BoolVar(&o.latency, "latency", false, "replay gaps of one transaction instead, and print how long they take")
+	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -73,7 +75,7 @@ func race(ctx context.Context, o options, out io.Writer) (err error) {
 		}
 		defer func() { pprof.StopCPUProfile(); err = errors.Join(err, f.Close()) }()
 	}
-	results := []result{}
+	results := figures.Replays{Scale: o.scale}
 	for _, w := range workloads() {
 		if !strings.Contains(w.name, o.only) {
 			continue
@@ -82,37 +84,23 @@ func race(ctx context.Context, o options, out io.Writer) (err error) {
 		if err != nil {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}
-		results = append(results, r)
+		results.Cases = append(results.Cases, r)
 	}
-	if err := table(out, results); err != nil || o.healerOnly {
-		return err
+	fmt.Fprint(out, results.Table())
+	if o.healerOnly {
+		return nil
 	}
-	return write(o.out, o.scale, results)
-}
-
-// result is one case; times are medians, in seconds.
-type result struct {
-	Name   string  `json:"name"`
-	Healer float64 `json:"healer_s"`
-	Native float64 `json:"native_s"`
-	Ratio  float64 `json:"ratio"`
-	// Target is the ratio to reach, the others are every measurement.
-	Target  float64   `json:"target"`
-	Healers []float64 `json:"healer_runs_s"`
-	Natives []float64 `json:"native_runs_s"`
-	// The processor times of the last runs.
-	HealerCPU usage `json:"healer_cpu"`
-	NativeCPU usage `json:"native_cpu"`
+	return figures.Save(o.out, results, o.docs)
 }
 
 // measure replays one gap, by healer first and by PostgreSQL first in turns.
-func measure(ctx context.Context, w workload, o options, out io.Writer) (r result, err error) {
+func measure(ctx context.Context, w workload, o options, out io.Writer) (r figures.Replay, err error) {
 	c, err := newCluster(ctx, w, o.scale)
 	if err != nil {
 		return r, err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
-	r = result{Name: w.name, Target: w.target}
+	r = figures.Replay{Name: w.name, Target: w.target}
 	healer := func() error {
 		took, _, err := c.heal(ctx, o.spill)
 		r.Healers, r.HealerCPU = append(r.Healers, took.Seconds()), c.cpu
@@ -150,23 +138,6 @@ func last(v []float64) float64 {
 		return 0
 	}
 	return v[len(v)-1]
-}
-
-func table(out io.Writer, results []result) error {
-	tw := tabwriter.NewWriter(out, 0, 8, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(tw, "gap\thealer s\tPostgreSQL s\tratio\twanted\tCPU s: source, agent, laggard\tPostgreSQL: lost, laggard\t")
-	for _, r := range results {
-		fmt.Fprintf(tw, "%s\t%.2f\t%.2f\t%.2f\t%.1f\t%.2f %.2f %.2f\t%.2f %.2f\t\n", r.Name, r.Healer, r.Native, r.Ratio, r.Target,
-			r.HealerCPU.Source, r.HealerCPU.Agent, r.HealerCPU.Laggard, r.NativeCPU.Source, r.NativeCPU.Laggard)
-	}
-	return tw.Flush()
-}
-
-func write(file string, scale float64, results []result) error {
-	return bench.WriteJSON(file, struct {
-		Scale float64  `json:"scale"`
-		Cases []result `json:"cases"`
-	}{scale, results})
 }
 
 // statements splits SQL that has no semicolon in its constants.

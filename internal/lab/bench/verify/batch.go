@@ -11,6 +11,7 @@ import (
 
 	"healer/api"
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
@@ -61,34 +62,9 @@ func newRows(rate int, span time.Duration) job {
 	}}
 }
 
-// jobResult is what a job takes, from its beginning until all nodes have its rows, have compared them, and are vacuumed.
-type jobResult struct {
-	Name string `json:"name"`
-	// Without and With are the seconds of processor time of all servers and agents.
-	Without float64 `json:"without_cpu_s"`
-	With    float64 `json:"with_cpu_s"`
-	// Proven is how long after the last node has applied the rows they are compared.
-	Proven float64 `json:"proven_after_s"`
-	// Reasons are all for which some agent's status was not healthy.
-	Reasons []string `json:"reasons"`
-	// Memory is the highest peak of an agent's resident memory, in MiB.
-	Memory float64 `json:"agent_mib"`
-}
-
-const jobHead = "| one node writes | processor s without agents | with them | ratio | compared, s after it was applied | status | an agent's peak memory, MiB |\n" +
-	"|---|---:|---:|---:|---:|---|---:|\n"
-
-func jobRow(r jobResult) string {
-	status := "healthy"
-	if len(r.Reasons) > 0 {
-		status = r.Reasons[0]
-	}
-	return fmt.Sprintf("| %s | %.1f | %.1f | %.2f | %.0f | %s | %.0f |\n", r.Name, r.Without, r.With, r.With/r.Without, r.Proven, status, r.Memory)
-}
-
 // measure runs a job on a mesh without agents, and on a like one with them.
-func (j job) measure(ctx context.Context, o options) (jobResult, error) {
-	r := jobResult{Name: j.name, Reasons: []string{}}
+func (j job) measure(ctx context.Context, o options) (figures.Batch, error) {
+	r := figures.Batch{Name: j.name, Reasons: []string{}}
 	err := j.onMesh(ctx, o, func(mesh *localpg.Mesh) (err error) {
 		r.Without, err = j.run(ctx, mesh, nil, func(context.Context) error { return nil })
 		return err
@@ -135,7 +111,7 @@ func (j job) run(ctx context.Context, mesh *localpg.Mesh, agents []*localcluster
 }
 
 // runBeside runs the job while it watches the agents.
-func (j job) runBeside(ctx context.Context, c *localcluster.Cluster, mesh *localpg.Mesh, r *jobResult) (err error) {
+func (j job) runBeside(ctx context.Context, c *localcluster.Cluster, mesh *localpg.Mesh, r *figures.Batch) (err error) {
 	watch, stop := context.WithCancel(ctx)
 	var watching errgroup.Group
 	watching.Go(func() error {

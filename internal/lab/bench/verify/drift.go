@@ -11,6 +11,7 @@ import (
 
 	"healer/api"
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
@@ -30,35 +31,19 @@ const halfRound = 5 * time.Second
 // repairLimit bounds the wait for the repair of a row.
 const repairLimit = 2 * time.Minute
 
-// cost is the processor time of a node, in percent of a core.
-type cost struct {
-	// Mesh is that of clients' sessions, replication and the server's own processes, Server that of the processes
-	// that serve agents.
-	Mesh   float64 `json:"mesh_cpu_pct"`
-	Agent  float64 `json:"agent_cpu_pct"`
-	Server float64 `json:"server_cpu_pct"`
-	// Rate is how many transactions a second each node has written meanwhile.
-	Rate float64 `json:"transactions_per_s"`
-}
-
-func (c cost) total() float64 { return c.Mesh + c.Agent + c.Server }
-
-// share is what agents and their sessions take, in percent of what the mesh takes meanwhile.
-func (c cost) share() float64 { return 100 * (c.Agent + c.Server) / c.Mesh }
-
 // over is how much more a transaction costs than with another cost, in percent.
-func (c cost) over(other cost) float64 {
-	return 100 * (c.total()/c.Rate/(other.total()/other.Rate) - 1)
+func over(c, other figures.Cost) float64 {
+	return 100 * (c.Total()/c.Rate/(other.Total()/other.Rate) - 1)
 }
 
-func mean(a, b cost) cost {
-	return cost{Mesh: (a.Mesh + b.Mesh) / 2, Agent: (a.Agent + b.Agent) / 2, Server: (a.Server + b.Server) / 2, Rate: (a.Rate + b.Rate) / 2}
+func mean(a, b figures.Cost) figures.Cost {
+	return figures.Cost{Mesh: (a.Mesh + b.Mesh) / 2, Agent: (a.Agent + b.Agent) / 2, Server: (a.Server + b.Server) / 2, Rate: (a.Rate + b.Rate) / 2}
 }
 
 // drift measures what hands-off agents cost while all nodes write, and how soon they repair a row that drifts apart. The
 // mesh alone is measured before and after them, because a table that is updated gets dearer or cheaper over time.
-func drift(ctx context.Context, o options, rows int) (r result, err error) {
-	r = result{Name: "found while written", Rows: rows}
+func drift(ctx context.Context, o options, rows int) (r figures.Comparison, err error) {
+	r = figures.Comparison{Name: "found while written", Rows: rows}
 	mesh, err := startMesh(ctx, o, rows)
 	if err != nil {
 		return r, err
@@ -89,7 +74,7 @@ func drift(ctx context.Context, o options, rows int) (r result, err error) {
 	}
 	after, err := spent(run, mesh, nil, o.span/2)
 	r.Without = mean(before, after)
-	r.More = r.With.over(r.Without)
+	r.More = over(r.With, r.Without)
 	return r, err
 }
 
@@ -103,7 +88,7 @@ func startMesh(ctx context.Context, o options, rows int) (*localpg.Mesh, error) 
 }
 
 // session runs agents for a while. It returns the cost meanwhile, and how long a row that drifts apart takes to be repaired.
-func session(ctx context.Context, o options, mesh *localpg.Mesh) (spends cost, after float64, err error) {
+func session(ctx context.Context, o options, mesh *localpg.Mesh) (spends figures.Cost, after float64, err error) {
 	err = handsOff(ctx, o, mesh, func(c *localcluster.Cluster) (err error) {
 		if err := postgres.Pause(ctx, halfRound); err != nil {
 			return err
@@ -210,23 +195,23 @@ func read(ctx context.Context, mesh *localpg.Mesh, agents []*localcluster.Agent)
 }
 
 // spent measures the cost of each node.
-func spent(ctx context.Context, mesh *localpg.Mesh, agents []*localcluster.Agent, span time.Duration) (cost, error) {
+func spent(ctx context.Context, mesh *localpg.Mesh, agents []*localcluster.Agent, span time.Duration) (figures.Cost, error) {
 	before, err := read(ctx, mesh, agents)
 	if err != nil {
-		return cost{}, err
+		return figures.Cost{}, err
 	}
 	if err := postgres.Pause(ctx, span); err != nil {
-		return cost{}, err
+		return figures.Cost{}, err
 	}
 	after, err := read(ctx, mesh, agents)
 	if err != nil {
-		return cost{}, err
+		return figures.Cost{}, err
 	}
 	if slices.ContainsFunc(before.others, func(pid int) bool { return !slices.Contains(after.others, pid) }) {
-		return cost{}, errors.New("a server process has ended, and its time would count as that of the agents' sessions")
+		return figures.Cost{}, errors.New("a server process has ended, and its time would count as that of the agents' sessions")
 	}
 	each := after.at.Sub(before.at).Seconds() * float64(len(mesh.Nodes()))
-	return cost{
+	return figures.Cost{
 		Agent: 100 * (after.agents - before.agents) / each, Server: 100 * (after.servers - before.servers) / each,
 		Mesh: 100 * (after.mesh - before.mesh) / each, Rate: (after.writes - before.writes) / each,
 	}, nil

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"healer/internal/lab/bench/bench"
+	"healer/internal/lab/bench/figures"
 )
 
 type options struct {
@@ -42,8 +43,8 @@ func parse(args []string) (o options, err error) {
 	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version; 0: the newest there is")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
 	flags.StringVar(&o.ace, "ace", "", "the program of pgEdge ACE; empty measures Healer alone")
-	flags.StringVar(&o.json, "out", "bench/out/verify.json", "the file for the results")
-	flags.BoolVar(&o.docs, "docs", false, "rewrite the tables in docs/verify.md and docs/performance.md")
+	flags.StringVar(&o.json, "out", "bench/out/verify.json", "the file for the cost under load; -whole and -jobs are added to its name for the other results")
+	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -67,112 +68,54 @@ func (o options) jobs() (all []job) {
 	return all
 }
 
-// result is the result of one case.
-type result struct {
-	Name   string  `json:"name"`
-	Rows   int     `json:"rows"`
-	Healer float64 `json:"healer_s"`
-	Peer   float64 `json:"peer_s,omitempty"`
-	// Ratio is how many times as long the peer takes.
-	Ratio float64 `json:"ratio,omitempty"`
-	// Memory is the peak of Healer's memory, in MB.
-	Memory float64 `json:"healer_mb,omitempty"`
-	// FoundAfter is, for a row that drifts apart beside hands-off agents, how long it takes to be repaired. With is
-	// what each node costs under load with them, Without what it costs without agents. More is by how many percent
-	// a transaction is dearer with them.
-	FoundAfter float64 `json:"found_after_s,omitempty"`
-	Without    cost    `json:"without,omitzero"`
-	With       cost    `json:"with,omitzero"`
-	More       float64 `json:"more_pct,omitempty"`
-}
-
 func run(ctx context.Context, args []string, out io.Writer) error {
 	o, err := parse(args)
 	if err != nil {
 		return err
 	}
-	var results struct {
-		Cases []result    `json:"cases"`
-		Jobs  []jobResult `json:"jobs,omitempty"`
-	}
-	// What was measured is saved at once: a large table takes long, and may not fit.
-	add := func(more []result, err error) error {
-		if err != nil {
-			return err
-		}
-		results.Cases = append(results.Cases, more...)
-		return bench.WriteJSON(o.json, results)
+	// Each part has a file of its own, so that a run of one part leaves the results of the others. What was measured
+	// is saved at once: a large table takes long, and may not fit.
+	var whole, load, jobs figures.Verify
+	save := func(part string, results figures.Verify) error {
+		return figures.Save(strings.TrimSuffix(o.json, ".json")+part+".json", results, o.docs)
 	}
 	for _, size := range []struct {
 		rows, reps int
 		cases      []int // how many rows differ
 	}{{o.rows, o.reps, []int{0, o.differing}}, {o.large, 1, []int{0}}} {
-		if size.rows == 0 {
-			continue
-		}
-		if o.whole {
-			if err := add(measure(ctx, o, size.rows, size.reps, size.cases)); err != nil {
+		if size.rows > 0 && o.whole {
+			more, err := measure(ctx, o, size.rows, size.reps, size.cases)
+			if err != nil {
+				return err
+			}
+			whole.Cases = append(whole.Cases, more...)
+			if err := save("-whole", whole); err != nil {
 				return err
 			}
 		}
-		if !o.drift {
-			continue
-		}
-		r, err := drift(ctx, o, size.rows)
-		if err := add([]result{r}, err); err != nil {
-			return err
+		if size.rows > 0 && o.drift {
+			r, err := drift(ctx, o, size.rows)
+			if err != nil {
+				return err
+			}
+			load.Cases = append(load.Cases, r)
+			if err := save("", load); err != nil {
+				return err
+			}
 		}
 	}
 	for _, j := range o.jobs() {
 		r, err := j.measure(ctx, o)
-		results.Jobs = append(results.Jobs, r)
-		if err := add(nil, err); err != nil {
+		if err != nil {
+			return err
+		}
+		jobs.Jobs = append(jobs.Jobs, r)
+		if err := save("-jobs", jobs); err != nil {
 			return err
 		}
 	}
-	for _, t := range []struct{ page, name, head, rows string }{
-		{"docs/verify.md", "bench-verify", wholeHead, rowsOf(results.Cases, wholeRow)},
-		{"docs/performance.md", "bench-load", loadHead, rowsOf(results.Cases, loadRow)},
-		{"docs/performance.md", "bench-jobs", jobHead, rowsOf(results.Jobs, jobRow)},
-	} {
-		if t.rows == "" {
-			continue
-		}
-		fmt.Fprintln(out, t.head+t.rows)
-		if o.docs {
-			err = errors.Join(err, bench.Rewrite(t.page, t.name, t.head+t.rows))
-		}
-	}
-	return err
-}
-
-const (
-	wholeHead = "| rows | case | Healer s | ACE s | ratio | Healer's memory, MB |\n|---:|---|---:|---:|---:|---:|\n"
-	loadHead  = "| rows | transactions a second on each node | a row that drifts apart is repaired after s | without agents | with them: mesh + agent + its sessions | share | more |\n" +
-		"|---:|---:|---:|---:|---:|---:|---:|\n"
-)
-
-func rowsOf[T any](results []T, row func(T) string) string {
-	var b strings.Builder
-	for _, r := range results {
-		b.WriteString(row(r))
-	}
-	return b.String()
-}
-
-func wholeRow(r result) string {
-	if r.FoundAfter > 0 {
-		return ""
-	}
-	return fmt.Sprintf("| %d | %s | %.2f | %.2f | %.1f | %.0f |\n", r.Rows, r.Name, r.Healer, r.Peer, r.Ratio, r.Memory)
-}
-
-func loadRow(r result) string {
-	if r.FoundAfter == 0 {
-		return ""
-	}
-	return fmt.Sprintf("| %d | %.0f | %.1f | %.1f | %.1f + %.1f + %.1f | %.1f %% | %.1f %% |\n", r.Rows, min(r.Without.Rate, r.With.Rate), r.FoundAfter,
-		r.Without.total(), r.With.Mesh, r.With.Agent, r.With.Server, r.With.share(), r.More)
+	figures.Print(out, whole.WholeTable(), load.LoadTable(), jobs.JobTable())
+	return nil
 }
 
 func median[T cmp.Ordered](all []T) T {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"healer/internal/lab/bench/ace"
+	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 )
@@ -35,7 +36,7 @@ type contest struct {
 	ace  *ace.ACE
 }
 
-func measure(ctx context.Context, o options, rows, reps int, cases []int) (out []result, err error) {
+func measure(ctx context.Context, o options, rows, reps int, cases []int) (out []figures.Comparison, err error) {
 	cluster, err := localcluster.Start(ctx, localpg.Options{
 		Nodes: 2, Major: o.major, Schema: fill(rows), Conf: map[string]string{"shared_buffers": "512MB", "max_wal_size": "8GB"},
 	}, localcluster.Options{})
@@ -63,8 +64,8 @@ func measure(ctx context.Context, o options, rows, reps int, cases []int) (out [
 
 // measure lets both compare the same tables in turns, and checks that each finds exactly
 // the differences.
-func (c contest) measure(ctx context.Context, rows, reps, differing int) (result, error) {
-	r := result{Name: "equal", Rows: rows}
+func (c contest) measure(ctx context.Context, rows, reps, differing int) (figures.Comparison, error) {
+	r := figures.Comparison{Name: "equal", Rows: rows}
 	if differing > 0 {
 		r.Name = fmt.Sprintf("%d rows differ", differing)
 		// Under an origin of its own, so that it stays on this node.

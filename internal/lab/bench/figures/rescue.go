@@ -1,0 +1,48 @@
+package figures
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Replays is the file of make bench-rescue.
+type Replays struct {
+	Scale float64  `json:"scale"`
+	Cases []Replay `json:"cases"`
+}
+
+// Replay is one case; times are medians, in seconds.
+type Replay struct {
+	Name   string  `json:"name"`
+	Healer float64 `json:"healer_s"`
+	Native float64 `json:"native_s"`
+	Ratio  float64 `json:"ratio"`
+	// Target is the ratio to reach, the others are every measurement.
+	Target  float64   `json:"target"`
+	Healers []float64 `json:"healer_runs_s"`
+	Natives []float64 `json:"native_runs_s"`
+	// The processor times of the last runs.
+	HealerCPU Usage `json:"healer_cpu"`
+	NativeCPU Usage `json:"native_cpu"`
+}
+
+// Usage is the processor time, in seconds, that a replay took in each place. It shows
+// what limits the replay, and hardly depends on the machine's other work.
+type Usage struct {
+	// Source is the walsender that decodes, Agent is healer, Laggard the
+	// processes that apply.
+	Source  float64 `json:"source_s"`
+	Agent   float64 `json:"agent_s,omitempty"`
+	Laggard float64 `json:"laggard_s"`
+}
+
+// Table has a row for each gap.
+func (r Replays) Table() string {
+	var b strings.Builder
+	b.WriteString("| gap | Healer s | PostgreSQL s | processor s, Healer | processor s, PostgreSQL |\n|---|---:|---:|---:|---:|\n")
+	for _, c := range r.Cases {
+		fmt.Fprintf(&b, "| %s | %.2f | %.2f | %.2f + %.2f + %.2f | %.2f + %.2f |\n", c.Name, c.Healer, c.Native,
+			c.HealerCPU.Source, c.HealerCPU.Agent, c.HealerCPU.Laggard, c.NativeCPU.Source, c.NativeCPU.Laggard)
+	}
+	return b.String()
+}
