@@ -148,3 +148,19 @@ func TestSetLoggedKeepsTheRowsOfOtherNodes(t *testing.T) {
 	l.CaughtUp()
 	l.expect("n2", "SELECT array_agg(id) FROM carts", "{1}")
 }
+
+// n2 has made its indexes in the other order, as a node that was filled from a dump may have.
+func TestIndexesOfPartitionsGetTheOriginsNames(t *testing.T) {
+	t.Parallel()
+	l := superusers(t)
+	l.migrate("CREATE TABLE p (k int, v int) PARTITION BY LIST (k); CREATE INDEX sorted ON p (v); CREATE INDEX hashed ON p USING hash (v)")
+	l.Exec("n2", "SET healer.record_ddl = off; DROP INDEX sorted; CREATE INDEX sorted ON p (v); RESET healer.record_ddl")
+	for _, sql := range []string{
+		"CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1)",
+		"CREATE TABLE p2 (LIKE p); ALTER TABLE p ATTACH PARTITION p2 FOR VALUES IN (2)",
+		"ALTER TABLE p ALTER v TYPE bigint",
+	} {
+		l.migrate(sql)
+		journaltest.Alike(l.Lab, "n1")
+	}
+}

@@ -50,8 +50,8 @@ END $$;
 
 -- Records a statement. more may have: table, the replicated table that it is about, with the columns that it leaves changed; converted, the
 -- columns whose values it converts, with their types before; added, its new columns; unlogged or logged, if it leaves the
--- publications or joins them; and new, the tables to publish and to subscribe to. Any DDL of the triggers themselves changes author(), so
--- after that, more has to have the author too.
+-- publications or joins them; indexes, by numbered_indexes(); and new, the tables to publish and to subscribe to. Any DDL of the triggers
+-- themselves changes author(), so after that, more has to have the author too.
 CREATE OR REPLACE FUNCTION healer_ddl.record_statement(sql text, more jsonb DEFAULT '{}') RETURNS uuid LANGUAGE sql AS $$
 	SELECT healer_ddl.record_event_triggers();
 	SELECT healer_ddl.emit(jsonb_set(author, '{settings}', (author -> 'settings') || healer_ddl.custom_settings(sql))
@@ -246,7 +246,8 @@ BEGIN
 		CASE WHEN partition IS NULL THEN s.sql ELSE regexp_replace(healer_ddl.with_fixed_bounds(s, partition), '\m(concurrently|finalize)$', '', 'i') END,
 		CASE WHEN after @> '{"replicated": true}' THEN healer_ddl.about(rel, coalesce(touched, '{}')) ELSE '{}' END
 			|| jsonb_build_object('late', healer_ddl.describe_late(s, rel, before, after), 'converted', converted, 'added', added, 'unlogged', nullif(unlogged, false),
-				'logged', nullif(logged, false), 'new', CASE WHEN new IS NOT NULL THEN ARRAY[new::text] END));
+				'logged', nullif(logged, false), 'new', CASE WHEN new IS NOT NULL THEN ARRAY[new::text] END,
+				'indexes', healer_ddl.numbered_indexes(CASE WHEN s.code ~* '\mtype\M' THEN rel ELSE partition END)));
 	PERFORM healer_ddl.record_statement('DROP FUNCTION ' || string_agg(regexp_replace(h::text, '^pg_temp_\d+', 'pg_temp'), ', ')) FROM unnest(helpers) h HAVING count(*) > 0;
 	PERFORM healer_ddl.record_bounds_check(partition) WHERE s.code ~* '\m(concurrently|finalize)$';
 	PERFORM healer_ddl.replicate(new);
@@ -302,7 +303,8 @@ BEGIN
 	ELSIF tag = 'CREATE TABLE' THEN
 		sql := healer_ddl.with_fixed_bounds(s, made[1]);
 	END IF;
-	PERFORM healer_ddl.record_statement(sql, CASE WHEN tag = 'CREATE TABLE' THEN healer_ddl.about(made[1]) ELSE '{}' END || jsonb_build_object('new', made::text[]));
+	PERFORM healer_ddl.record_statement(sql, CASE WHEN tag = 'CREATE TABLE' THEN healer_ddl.about(made[1]) ELSE '{}' END
+		|| jsonb_build_object('new', made::text[], 'indexes', healer_ddl.numbered_indexes(made[1])));
 	PERFORM healer_ddl.replicate(t), healer_ddl.keep_identities(t) FROM unnest(made) t;
 END $$;
 

@@ -63,6 +63,7 @@ BEGIN
 			WHERE r ? 'logged' AND oid = to_regclass(r #>> '{new,0}') AND pg_has_role(r ->> 'role', relowner, 'USAGE');
 			PERFORM healer_ddl.reassign_owned(r) WHERE r ? 'owners';
 			PERFORM healer_ddl.run(r ->> 'role', sql, coalesce(r -> 'settings', '{}'));
+			PERFORM healer_ddl.name_indexes(r) WHERE r ? 'indexes';
 			PERFORM healer_ddl.watch_backfills(oid, ARRAY(SELECT jsonb_array_elements_text(r -> 'added')))
 			FROM pg_class WHERE oid = rel AND r ? 'added' AND pg_has_role(r ->> 'role', relowner, 'USAGE');
 			PERFORM healer_ddl.mark_late(r, had) WHERE r ? 'late' OR sql ~* '^alter\s+(type|schema)\M.*\mrename\M' AND healer_ddl.all_write();
