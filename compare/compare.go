@@ -22,9 +22,6 @@ type Node = rowsync.Node
 // Spec is a table to compare.
 type Spec = rowsync.Spec
 
-// Options control a comparison. A zero field means the default.
-type Options = rowsync.Options
-
 // Progress is how far a comparison has come.
 type Progress = rowsync.Progress
 
@@ -38,7 +35,7 @@ func Run(ctx context.Context, nodes []Node, tables []Spec, opts Options) (report
 			nodes[i].Gate = gate.Unchecked()
 		}
 	}
-	return rowsync.Scan(ctx, nodes, tables, opts)
+	return rowsync.Scan(ctx, nodes, tables, opts.internal())
 }
 
 // Report is what a comparison has found.

@@ -34,6 +34,7 @@ type settings struct {
 	tables, between []string
 	repair, dryRun  bool
 	conflicts       string
+	source, prefer  string
 	output, report  string
 	quiet, yes      bool
 	showValues      bool
@@ -83,9 +84,9 @@ violate a constraint, 3 when something could not be compared.`),
 	f.StringVar(&s.origin, "origin", "", "with --repair: carry what survivors lack of this lost `NODE` as rows, if no slot has its transactions")
 	f.BoolVar(&s.dryRun, "dry-run", false, "with --repair: show what would be written, and write nothing")
 	f.StringVar(&s.conflicts, "conflicts", "", "with --repair: `last_update_wins|stop`; default as the file's recovery.conflicts")
-	f.StringVar(&s.Source, "source", "", "with --repair: make all others as this `NODE` is")
+	f.StringVar(&s.source, "source", "", "with --repair: make all others as this `NODE` is")
 	f.BoolVar(&s.yes, "yes", false, "with --source: do not ask on a terminal")
-	f.StringVar(&s.Prefer, "prefer", "", "with --repair: where nothing shows which version of a row is right, take that of this `NODE`")
+	f.StringVar(&s.prefer, "prefer", "", "with --repair: where nothing shows which version of a row is right, take that of this `NODE`")
 	f.BoolVar(&s.showValues, sidebyside.Flag, false, sidebyside.Usage)
 	cli.OutputFlag(cmd, &s.output, string(asHTML))
 	f.StringVar(&s.report, "report", "", "write the result to `FILE` too: JSON or HTML if it ends in .json or .html")
@@ -155,7 +156,7 @@ func (s *settings) check(c *config.Config) (nodes []string, patterns []pattern, 
 		if _, ok := c.Node(s.origin); !ok {
 			return nil, nil, fmt.Errorf("--origin %s: the file has no such node, but %s", s.origin, strings.Join(c.Names(), ", "))
 		}
-		if !s.repair || len(s.between) > 0 || len(s.tables) > 0 || s.Source != "" {
+		if !s.repair || len(s.between) > 0 || len(s.tables) > 0 || s.source != "" {
 			return nil, nil, errors.New("--origin goes with --repair, and with none of --between, --tables and --source: what the node wrote may be in any table, on any survivor")
 		}
 		nodes = slices.DeleteFunc(nodes, func(n string) bool { return n == s.origin })
@@ -181,12 +182,12 @@ func (s *settings) check(c *config.Config) (nodes []string, patterns []pattern, 
 		return nil, nil, errors.New("--between needs two nodes at least")
 	case s.dryRun && !s.repair:
 		return nil, nil, errors.New("--dry-run goes with --repair: a comparison alone writes nothing")
-	case !s.repair && (s.Source != "" || s.conflicts != ""):
+	case !s.repair && (s.source != "" || s.conflicts != ""):
 		return nil, nil, errors.New("--source and --conflicts go with --repair: a comparison alone writes nothing")
-	case s.Source != "" && s.conflicts != "":
+	case s.source != "" && s.conflicts != "":
 		return nil, nil, errors.New("--source settles every conflict: leave --conflicts out")
-	case s.Source != "" && !slices.Contains(nodes, s.Source):
-		return nil, nil, fmt.Errorf("--source %s is not compared: name one of %s", s.Source, strings.Join(nodes, ", "))
+	case s.source != "" && !slices.Contains(nodes, s.source):
+		return nil, nil, fmt.Errorf("--source %s is not compared: name one of %s", s.source, strings.Join(nodes, ", "))
 	case s.conflicts != "" && s.conflicts != string(config.LastUpdateWins) && s.conflicts != string(config.StopAtConflict):
 		return nil, nil, fmt.Errorf("--conflicts %q: use %s or %s; between live nodes none is the remote one", s.conflicts, config.LastUpdateWins, config.StopAtConflict)
 	case s.MaxDifferences < 1 || s.Concurrency < 1 || s.BlockRows < 2:
@@ -199,13 +200,13 @@ func (s *settings) check(c *config.Config) (nodes []string, patterns []pattern, 
 
 func (s *settings) checkPrefer(nodes []string) error {
 	switch {
-	case s.Prefer == "":
+	case s.prefer == "":
 	case !s.repair:
 		return errors.New("--prefer goes with --repair: a comparison alone writes nothing")
-	case s.Source != "":
+	case s.source != "":
 		return errors.New("--source settles every row: leave --prefer out")
-	case !slices.Contains(nodes, s.Prefer):
-		return fmt.Errorf("--prefer %s is not compared: name one of %s", s.Prefer, strings.Join(nodes, ", "))
+	case !slices.Contains(nodes, s.prefer):
+		return fmt.Errorf("--prefer %s is not compared: name one of %s", s.prefer, strings.Join(nodes, ", "))
 	}
 	return nil
 }
@@ -242,8 +243,11 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 	}
 	o := s.Options
 	o.Cluster, o.Repair = c.Cluster, s.repair && !s.dryRun
-	o.Contested = s.repair && s.Source == "" && s.stopsAtConflicts(c)
-	o.Purposeful = s.repair && s.Source == "" && len(patterns) == 0
+	o.Winner = rowsync.ByEvidence{Prefer: s.prefer, Contested: s.repair && s.stopsAtConflicts(c)}
+	if s.source != "" {
+		o.Winner = rowsync.Source(s.source)
+	}
+	o.Purposeful = s.repair && s.source == "" && len(patterns) == 0
 	o.Barrier, o.Repairing = m.barrier, m.markUnsent
 	if !s.repair {
 		o.Barrier = m.patient()
@@ -291,7 +295,7 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 func (s *settings) document(m *comparison, report rowsync.Report, err error) *document {
 	doc := &document{Report: report, DryRun: s.dryRun}
 	doc.Notes = append(doc.Notes, m.notes()...)
-	if s.dryRun && s.Source == "" && crossed(report) {
+	if s.dryRun && s.source == "" && crossed(report) {
 		doc.Notes = append(doc.Notes, "a dry run does not look at unique indexes: of two rows with one value, a repair keeps the later one and saves the other")
 	}
 	doc.Saved = m.repair.Saved()

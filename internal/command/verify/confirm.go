@@ -15,7 +15,7 @@ import (
 
 // confirmSource shows a person what --source would do, and asks. Scripts are not asked.
 func (s *settings) confirmSource(cmd *cobra.Command, c *config.Config, nodes []string, patterns []pattern) error {
-	if in, ok := cmd.InOrStdin().(*os.File); s.Source == "" || s.dryRun || s.yes || !ok || !term.IsTerminal(in.Fd()) {
+	if in, ok := cmd.InOrStdin().(*os.File); s.source == "" || s.dryRun || s.yes || !ok || !term.IsTerminal(in.Fd()) {
 		return nil
 	}
 	preview := *s
@@ -24,9 +24,9 @@ func (s *settings) confirmSource(cmd *cobra.Command, c *config.Config, nodes []s
 	if err != nil || doc.Result == rowsync.Equal {
 		return err
 	}
-	return cli.Confirm(cmd, s.Source, "All nodes will be made as "+s.Source+" is.", func(w io.Writer) error {
+	return cli.Confirm(cmd, s.source, "All nodes will be made as "+s.source+" is.", func(w io.Writer) error {
 		err := doc.table(w)
-		doc.deletions(w, s.Source)
+		doc.deletions(w, s.source)
 		return err
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/mesh"
 	"healer/internal/workflow"
@@ -87,7 +88,11 @@ type carrier struct {
 
 func (c *carrier) compare(ctx context.Context, g *mesh.Group, scope rowsync.Scope, step rowsync.Mode) (rowsync.Outcome, error) {
 	o := c.options
-	o.Purposeful, o.Deleted, o.Contested = step.Purposeful, step.Deleted, o.Contested || step.Contested
+	o.Purposeful, o.Deleted = step.Purposeful, step.Deleted
+	if winner, ok := o.Winner.(rowsync.ByEvidence); ok && step.Conflicts == conflict.Stop {
+		winner.Contested = true
+		o.Winner = winner
+	}
 	res, err := rowsync.Run(ctx, g, scope, rowsync.Mode{Permit: step.Permit, Options: o})
 	if unequal := err == nil && res.Report.Result != rowsync.Equal; c.report == nil || unequal || err != nil {
 		c.report, c.unequal = &res.Report, unequal

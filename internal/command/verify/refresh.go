@@ -34,7 +34,7 @@ could not be refreshed or compared.`),
 	file := cli.ConfigFlag(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&s.dryRun, "dry-run", false, "show the subscriptions and the rows, and change nothing")
-	f.StringVar(&s.Prefer, "prefer", "", "where nothing shows which version of a row is right, take that of this `NODE`")
+	f.StringVar(&s.prefer, "prefer", "", "where nothing shows which version of a row is right, take that of this `NODE`")
 	f.BoolVar(&s.Copies, "keyless", false, "fill tables without a key too; only if their rows are never updated or deleted")
 	cli.OutputFlag(cmd, &s.output, string(asHTML))
 	f.BoolVarP(&s.quiet, "quiet", "q", false, "show no progress")

@@ -100,7 +100,7 @@ func (w *Watch) skipped(ctx context.Context, g *mesh.Group, link engine.Pair, s 
 			sent[r.TableName] = r
 		}
 	}
-	tables, err := s.differing(ctx, g, rowsync.Mode{Permit: w.o.Permit(), Options: rowsync.Options{Strict: true, Barrier: barrier}}, link, sent)
+	tables, err := s.differing(ctx, g, rowsync.Mode{Permit: w.o.Permit(), Options: rowsync.Options{Winner: rowsync.ByEvidence{Strict: true}, Barrier: barrier}}, link, sent)
 	if len(tables) > 0 && s.cut {
 		proven := slices.Contains(slices.Collect(maps.Values(tables)), true)
 		for t := range sent {

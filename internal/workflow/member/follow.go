@@ -26,7 +26,7 @@ func (r *filling) follow(ctx context.Context, rows *rowSets) (left remainder, _ 
 	models[r.source] = rows
 	if len(r.peers) > 1 && len(r.among) == 0 {
 		m := r.reporting()
-		m.Strict, m.Found = true, func(set bykey.RowSet, row bykey.Divergence) {
+		m.Winner, m.Found = rowsync.ByEvidence{Strict: true}, func(set bykey.RowSet, row bykey.Divergence) {
 			if model := r.modelOf(row); model != r.source {
 				rows.remove(set, row)
 				models[model].add(set, row)
@@ -63,7 +63,7 @@ func (r *filling) takeRows(ctx context.Context, from string, sets []bykey.RowSet
 		return 0, nil
 	}
 	m := r.reporting()
-	m.Permit, m.Repair, m.Source = r.waiter.Repair, true, from
+	m.Permit, m.Repair, m.Winner = r.waiter.Repair, true, rowsync.Source(from)
 	found, err := rowsync.Run(ctx, r.group(from, r.node), rowsync.Rows(nil, sets...), m)
 	if err != nil {
 		return 0, err

@@ -153,9 +153,13 @@ func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *gap.Laggard)
 	if err != nil {
 		return rowsync.Report{}, nil, err
 	}
-	res, err := r.options.Compare(ctx, scope.group, rowsync.Tables(scope.specs...), rowsync.Mode{Permit: r.Repair, Options: rowsync.Options{
-		Cluster: p.Cluster, Repair: true, Contested: resolution == conflict.Stop, Deleted: known, Strict: r.Repair.Automatic(),
-		Source:    sourceAgainstTails(p, r.trusted(p.Survivors), term.Latest(r.Observation())),
+	var winner rowsync.Winner = rowsync.ByEvidence{Contested: resolution == conflict.Stop, Strict: r.Repair.Automatic()}
+	if source := sourceAgainstTails(p, r.trusted(p.Survivors), term.Latest(r.Observation())); source != "" {
+		winner = rowsync.Source(source)
+	}
+	// Conflicts is for a Compare that replaces the winner by an operator's.
+	res, err := r.options.Compare(ctx, scope.group, rowsync.Tables(scope.specs...), rowsync.Mode{Permit: r.Repair, Conflicts: resolution, Options: rowsync.Options{
+		Cluster: p.Cluster, Repair: true, Winner: winner, Deleted: known,
 		Repairing: step.MarkUnsent(r.engine, p),
 		Barrier:   r.waiter.Barrier(wait.Options{Nodes: p.Survivors, CompareLater: true}, scope.group.Links),
 	}})

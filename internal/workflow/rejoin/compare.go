@@ -109,7 +109,7 @@ func (r *Run) comparison(ctx context.Context, p planner.Plan, nodes []string) (c
 		return c, err
 	}
 	c.mode = rowsync.Mode{Permit: r.Repair, Options: rowsync.Options{
-		Cluster: p.Cluster, Repair: true, Purposeful: true, Contested: resolution == conflict.Stop, Strict: true,
+		Cluster: p.Cluster, Repair: true, Purposeful: true, Winner: rowsync.ByEvidence{Contested: resolution == conflict.Stop, Strict: true},
 		Barrier: r.waiter.Barrier(r.waitOptions(p), c.group.Links),
 		Guard:   func(ctx context.Context) error { return r.checkCompared(ctx, nodes) },
 	}}

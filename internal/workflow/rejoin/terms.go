@@ -57,7 +57,7 @@ func (r *Run) compareAfterTerms(ctx context.Context, c comparison) (rowsync.Outc
 		return rowsync.Run(ctx, c.group, rowsync.Tables(rest...), c.mode)
 	}
 	mode := c.mode
-	mode.Permit, mode.Source, mode.Copies = repairs.Restoring{Repair: r.Repair}, source, true
+	mode.Permit, mode.Winner, mode.Copies = repairs.Restoring{Repair: r.Repair}, rowsync.Source(source), true
 	mode.Guard = r.guardSource(source, c.group.Names())
 	restored := slices.DeleteFunc(slices.Clone(c.specs), func(s rowsync.Spec) bool { return !bySource(s) })
 	first, err := rowsync.Run(ctx, c.group, rowsync.Tables(restored...), mode)

@@ -189,7 +189,7 @@ func (b *tailUndo) checkSource(ctx context.Context) error {
 // too often to be compared.
 func (b *tailUndo) mode(busy map[topology.TableName]*bykey.RowSet) rowsync.Mode {
 	return rowsync.Mode{Permit: b.gate, Options: rowsync.Options{
-		Cluster: b.plan.Cluster, Repair: true, Source: b.source.Name, Copies: true, Barrier: b.await,
+		Cluster: b.plan.Cluster, Repair: true, Winner: rowsync.Source(b.source.Name), Copies: true, Barrier: b.await,
 		Guard: b.checkSource,
 		Found: func(set bykey.RowSet, row bykey.Divergence) {
 			other := func(v bykey.RowVersion) bool { return v.Present != (v.Node == b.source.Name) }

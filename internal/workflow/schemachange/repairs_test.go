@@ -24,7 +24,7 @@ func (l *lab) repairFrom(source, table string) error {
 	l.Must(err)
 	spec := rowsync.Spec{Name: topology.TableName{Schema: "public", Name: table}, Nodes: l.Mesh.Names()}
 	_, err = rowsync.Run(l.Context(), all, rowsync.Tables(spec), rowsync.Mode{
-		Permit: l.Repairs.Begin(repairs.Purpose{Work: permit.Verify}), Options: rowsync.Options{Repair: true, Source: source, Barrier: all.Barrier},
+		Permit: l.Repairs.Begin(repairs.Purpose{Work: permit.Verify}), Options: rowsync.Options{Repair: true, Winner: rowsync.Source(source), Barrier: all.Barrier},
 	})
 	return err
 }

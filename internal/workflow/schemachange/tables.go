@@ -85,7 +85,7 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 		return slices.ContainsFunc(u.Tables, func(t topology.TableName) bool { return !slices.Contains(tables, t) })
 	})
 	options := rowsync.Options{Cluster: r.Config.Cluster, Repair: true, Copies: onlyNew, Barrier: r.barrier}
-	options.NewTables = onlyNew && r.Config.Recovery.Conflicts != config.StopAtConflict
+	options.Winner = rowsync.ByEvidence{NewTables: onlyNew && r.Config.Recovery.Conflicts != config.StopAtConflict}
 	if beforeDrops {
 		options.Rounds = roundsBeforeDrops
 	}

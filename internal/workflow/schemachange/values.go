@@ -187,7 +187,7 @@ func (r *Run) differing(ctx context.Context, source, f *columnCopy) (keys []keys
 	}
 	var mu sync.Mutex
 	options := rowsync.Options{
-		Cluster: r.Config.Cluster, Source: source.node, Barrier: r.barrier, Rounds: 2,
+		Cluster: r.Config.Cluster, Winner: rowsync.Source(source.node), Barrier: r.barrier, Rounds: 2,
 		Found: func(set bykey.RowSet, row bykey.Divergence) {
 			mu.Lock()
 			defer mu.Unlock()

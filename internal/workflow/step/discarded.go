@@ -68,7 +68,7 @@ func (d Discards) run(ctx context.Context, specs []rowsync.Spec, onlyMustMatch b
 		return rowsync.Outcome{}, nil
 	}
 	mode := rowsync.Mode{Permit: d.Repair, Options: d.Options}
-	mode.Purposeful, mode.Repair, mode.Strict = onlyMustMatch, mode.Repair && onlyMustMatch, d.Repair.Automatic()
+	mode.Purposeful, mode.Repair, mode.Winner = onlyMustMatch, mode.Repair && onlyMustMatch, rowsync.ByEvidence{Strict: d.Repair.Automatic()}
 	return rowsync.Run(ctx, d.Group, rowsync.Tables(specs...), mode)
 }
 

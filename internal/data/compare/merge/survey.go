@@ -66,7 +66,7 @@ func (m *Reconciliation) compare(ctx context.Context, specs []rowsync.Spec, o ro
 	progress, end := m.Watch()
 	defer end()
 	o.Cluster, o.Copies, o.Once, o.Progress, o.Barrier = m.Cluster, true, m.written != nil, progress, m.barrier
-	o.Strict, o.Prefer, o.Deleted = m.Repair.Automatic(), m.Prefer, m.deletedSinceReconciled()
+	o.Winner, o.Deleted = rowsync.ByEvidence{Strict: m.Repair.Automatic(), Prefer: m.Prefer}, m.deletedSinceReconciled()
 	res, err := rowsync.Run(ctx, m.group, rowsync.Tables(specs...), rowsync.Mode{Permit: m.Repair, Options: o})
 	if err != nil || len(res.Skipped) == 0 {
 		return res.Report, err

@@ -30,7 +30,7 @@ func TestRepairSettlesUniqueValues(t *testing.T) {
 		"the rival is outdated":    {writes: early + "|" + late + `|n1 insert into t values (2, 'y')`, want: "1x 2y | 1x 2y"},
 		"the winner has a child":   {writes: early + "|" + late + `; insert into c values (2)`, want: "2x | 2x"},
 		"the loser has a child":    {writes: early + `; insert into c values (1)|` + late, want: "1x | 2x", why: "both rows stay: on n1, rows of public.c would lose their parent"},
-		"conflicts stop":           {writes: early + "|" + late, options: Options{Contested: true}, want: "1x | 2x", why: "--conflicts last_update_wins"},
+		"conflicts stop":           {writes: early + "|" + late, options: Options{Winner: ByEvidence{Contested: true}}, want: "1x | 2x", why: "--conflicts last_update_wins"},
 		"one node lacks the index": {writes: `n1 drop index t_u|` + early + `|n1 insert into t values (2, 'x')|` + late, want: "1x 2x | 2x", why: "23505"},
 	} {
 		for kind, scope := range map[string]Scope{

@@ -143,7 +143,7 @@ func TestRepairsKeepForeignKeys(t *testing.T) {
 			for name := range strings.FieldsSeq(c.tables) {
 				specs = append(specs, table(name))
 			}
-			r := p.compare(Options{Repair: true, Source: "n1", Copies: true}, specs...)
+			r := p.compare(Options{Repair: true, Winner: Source("n1"), Copies: true}, specs...)
 			var refused []string
 			for _, d := range r.Differences {
 				if d.State == string(bykey.RowRepaired) {
@@ -189,7 +189,7 @@ func TestRepairWaitsForAClient(t *testing.T) {
 				})
 				p.exec("n2", "commit")
 			}()
-			r := p.compare(Options{Repair: true, Source: "n1"}, table(c.table))
+			r := p.compare(Options{Repair: true, Winner: Source("n1")}, table(c.table))
 			<-committed
 			if got := strings.Join(p.lines("n2", `select (select count(*) from p), (select count(*) from c)`)[0], " "); got != c.want || r.Result != Differ {
 				t.Errorf("%s with %s parents and children, want %s: %+v", r.Result, got, c.want, r.Differences)

@@ -244,11 +244,8 @@ func (j *job) compareSet(ctx context.Context, set bykey.RowSet) ([]bykey.Diverge
 // policy returns the limits and conflict rules with which rows of these tables are compared by key. It resolves duplicates only
 // if none of the tables may differ by design.
 func (r *run) policy(tables ...*job) bykey.Policy {
-	o := r.opts
-	policy := bykey.Policy{
-		Rounds: o.Rounds, Batch: rowsPerBarrier, ReportOnly: !o.Repair, Source: o.Source, Contested: o.Contested, Replaced: o.Replaced,
-		Repairing: o.Repairing, Strict: o.Strict, Prefer: o.Prefer, NewTables: o.NewTables,
-	}
+	policy := r.opts.policy()
+	policy.Batch = rowsPerBarrier
 	if r.resolvesDuplicates && !slices.ContainsFunc(tables, (*job).mayDifferByDesign) {
 		return bykey.WithDuplicateResolution(policy)
 	}

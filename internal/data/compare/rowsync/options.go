@@ -71,21 +71,13 @@ type Options struct {
 	MaxDifferences int
 	// Rounds is how often a row that is being written is read again: 20 by default, at least 2.
 	Rounds int
-	// Repair makes differing rows equal. By default the last update wins; Source names a node whose rows win instead.
-	// Contested leaves a row unrepaired if different nodes wrote its versions.
-	Repair    bool
-	Source    string
-	Contested bool
-	// Strict leaves a row undecided if deciding it would take an assumption. Prefer names a node whose version wins for these
-	// and all other undecided rows.
-	Strict bool
-	Prefer string
+	// Winner says which version of a differing row is right: ByEvidence{} by default.
+	Winner Winner
+	// Repair gives all nodes that version. Without it, differences are only reported.
+	Repair bool
 	// Copies also repairs tables without a key: every node gets as many copies of a row as the node that has the most.
 	// Meanwhile clients may only insert into these tables.
 	Copies bool
-	// NewTables says that nothing was restored into the tables; see bykey.Policy. Of two rows with the same key the later one
-	// wins, as it would if they had conflicted during replication.
-	NewTables bool
 	// Purposeful skips tables whose rows may differ on purpose, because some operation is not replicated; see Spec.Omits.
 	Purposeful bool
 	// Deleted says which missing rows were deleted; see bykey.RowSet.

@@ -43,11 +43,9 @@ type Mode struct {
 
 // policy converts the mode to the policy for rows that are looked up by key.
 func (m Mode) policy() bykey.Policy {
-	return bykey.Policy{
-		Rounds: m.Rounds, ReportOnly: !m.Repair, Conflicts: m.Conflicts, Contested: m.Contested, Source: m.Source, Strict: m.Strict,
-		Prefer: m.Prefer, Duplicate: m.Duplicate, Replaced: m.Replaced, LockTimeout: m.LockTimeout, Repairing: m.Repairing,
-		NewTables: m.NewTables,
-	}
+	p := m.Options.policy()
+	p.Conflicts, p.Duplicate, p.LockTimeout = m.Conflicts, m.Duplicate, m.LockTimeout
+	return p
 }
 
 // Scope is the rows to compare: All, Tables, Touched, Gap or Rows.

@@ -209,7 +209,7 @@ func TestATableIsNotWrittenWhileItIsCopied(t *testing.T) {
 	keys := []keyset.Key{{"1"}}
 	scopes := scopesOf([]string{"id"}, keys)
 	scopes["all"], scopes["rows"] = All(), Rows(nil, bykey.RowSet{Table: table("t").Name, KeyColumns: []string{"id"}, Keys: keys})
-	repair := Options{Repair: true, Source: "n1"}
+	repair := Options{Repair: true, Winner: Source("n1")}
 	for kind, scope := range scopes {
 		res, err := l.run(scope, repair)
 		fault, _ := errors.AsType[*topology.Fault](errors.Join(err, res.Err()))
@@ -233,7 +233,7 @@ func TestARowThatKeepsChangingDoesNotDiffer(t *testing.T) {
 	scopes := scopesOf([]string{"id"}, []keyset.Key{{"1"}, {"2"}})
 	scopes["all"] = All()
 	for kind, scope := range scopes {
-		res, err := l.run(scope, Options{Rounds: 3, Prefer: "n1"})
+		res, err := l.run(scope, Options{Rounds: 3, Winner: ByEvidence{Prefer: "n1"}})
 		if got := res.Differing.examples() + " / " + res.Unsettled.examples(); err != nil || got != "public.t(2) / public.t(1)" || res.Differing.Count != 1 || res.Unsettled.Count != 1 {
 			t.Errorf("%s: differing / unsettled: %s: %v", kind, got, err)
 		}

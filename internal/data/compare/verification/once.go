@@ -29,7 +29,7 @@ func (o *Once) Compare(ctx context.Context, name topology.TableName) (differing 
 	if err != nil || !compared {
 		return 0, err
 	}
-	opts := rowsync.Options{Cluster: o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Barrier: o.replicated.group.Barrier}
+	opts := rowsync.Options{Cluster: o.Cluster, Concurrency: 1, Pause: gentle, Winner: rowsync.ByEvidence{Strict: true}, Barrier: o.replicated.group.Barrier}
 	differing, err = o.run(ctx, spec, opts)
 	if err != nil || differing == 0 {
 		return 0, err

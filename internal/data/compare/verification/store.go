@@ -111,7 +111,7 @@ func (h held) compare(ctx context.Context, specs specs, sets []bykey.RowSet, bar
 	byTable := map[topology.TableName][]bykey.Divergence{}
 	scope := rowsync.Rows(func(t topology.TableName) []string { return specs[t].Nodes }, sets...)
 	_, err := rowsync.Run(ctx, h.group, scope, rowsync.Mode{Permit: h.permit, LockTimeout: lockLimit, Options: rowsync.Options{
-		Repair: repair, Strict: true, Rounds: rounds, Barrier: barrier, Repairing: h.repairing,
+		Repair: repair, Winner: rowsync.ByEvidence{Strict: true}, Rounds: rounds, Barrier: barrier, Repairing: h.repairing,
 		Found: func(set bykey.RowSet, row bykey.Divergence) { byTable[set.Table] = append(byTable[set.Table], row) },
 	}})
 	found := make([][]bykey.Divergence, len(sets))
@@ -124,7 +124,7 @@ func (h held) compare(ctx context.Context, specs specs, sets []bykey.RowSet, bar
 func (h held) restore(ctx context.Context, table rowsync.Spec, rows bykey.Overwritten) (found []bykey.Divergence, err error) {
 	scope := rowsync.Overwritten(func(topology.TableName) []string { return table.Nodes }, rows)
 	_, err = rowsync.Run(ctx, h.group, scope, rowsync.Mode{Permit: h.permit, LockTimeout: lockLimit, Options: rowsync.Options{
-		Repair: true, Strict: true, Repairing: h.repairing, Found: func(_ bykey.RowSet, row bykey.Divergence) { found = append(found, row) },
+		Repair: true, Winner: rowsync.ByEvidence{Strict: true}, Repairing: h.repairing, Found: func(_ bykey.RowSet, row bykey.Divergence) { found = append(found, row) },
 	}})
 	return found, err
 }

@@ -343,7 +343,7 @@ func (w *Whole) compare(ctx context.Context, r *replicated, name topology.TableN
 		return nil // no longer replicated; the next pass forgets it
 	}
 	report, err := w.o.Mesh.store().whole(ctx, r.group, spec, rowsync.Options{
-		Cluster: w.o.Cluster, Concurrency: 1, Pause: gentle, Strict: true, Purposeful: true, Barrier: w.bulk.except(r.group.Barrier),
+		Cluster: w.o.Cluster, Concurrency: 1, Pause: gentle, Winner: rowsync.ByEvidence{Strict: true}, Purposeful: true, Barrier: w.bulk.except(r.group.Barrier),
 	})
 	if err != nil {
 		return err
@@ -387,7 +387,7 @@ func (w *Whole) repair(ctx context.Context, r replicated, name topology.TableNam
 	}
 	began := time.Now()
 	report, err := w.o.Mesh.store().whole(ctx, r.group, r.specs[name], rowsync.Options{
-		Cluster: w.o.Cluster, Concurrency: 1, Purposeful: true, Repair: true, Strict: true, Barrier: r.group.Barrier,
+		Cluster: w.o.Cluster, Concurrency: 1, Purposeful: true, Repair: true, Winner: rowsync.ByEvidence{Strict: true}, Barrier: r.group.Barrier,
 		Guard: func(ctx context.Context) error { return w.o.Mesh.confirm(ctx, r.specs[name]) },
 	})
 	if err != nil {
