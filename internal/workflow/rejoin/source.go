@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/data/compare/rowsync"
+	"healer/internal/data/repair/repairs"
 	"healer/internal/primary/term"
 	"healer/planner"
 	"healer/topology"
@@ -75,6 +77,16 @@ func noSource(obs topology.Observation, node string) error {
 	}
 	return fault
 }
+
+// restoring changes a comparison of the nodes so that a deposed primary's rows lose against the source's. That includes tables
+// without a key, and the size of a repair needs no approval.
+func (r *Run) restoring(mode rowsync.Mode, source string, nodes []string) rowsync.Mode {
+	mode.Permit, mode.Guard = r.restoringGate(), r.guardSource(source, nodes)
+	mode.Winner, mode.Repair, mode.Copies = rowsync.Successor(source), true, true
+	return mode
+}
+
+func (r *Run) restoringGate() repairs.Restoring { return repairs.Restoring{Repair: r.Repair} }
 
 // guardSource returns the check that precedes each repair in which the source's rows win on the nodes.
 func (r *Run) guardSource(source string, nodes []string) func(context.Context) error {

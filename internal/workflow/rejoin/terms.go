@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"healer/internal/data/compare/rowsync"
-	"healer/internal/data/repair/repairs"
 	"healer/internal/primary/term"
 	"healer/internal/workflow/linkheal"
 	"healer/topology"
@@ -56,11 +55,8 @@ func (r *Run) compareAfterTerms(ctx context.Context, c comparison) (rowsync.Outc
 	if len(rest) == len(c.specs) {
 		return rowsync.Run(ctx, c.group, rowsync.Tables(rest...), c.mode)
 	}
-	mode := c.mode
-	mode.Permit, mode.Winner, mode.Copies = repairs.Restoring{Repair: r.Repair}, rowsync.Source(source), true
-	mode.Guard = r.guardSource(source, c.group.Names())
 	restored := slices.DeleteFunc(slices.Clone(c.specs), func(s rowsync.Spec) bool { return !bySource(s) })
-	first, err := rowsync.Run(ctx, c.group, rowsync.Tables(restored...), mode)
+	first, err := rowsync.Run(ctx, c.group, rowsync.Tables(restored...), r.restoring(c.mode, source, c.group.Names()))
 	if err != nil || len(rest) == 0 || !comparisonDone(first.Report, c.named) {
 		return first, err
 	}

@@ -10,7 +10,6 @@ import (
 	"healer/internal/data/carry/tail"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/repair/repairs"
 	"healer/internal/data/server/schema"
 	"healer/internal/data/unique/unblock"
 	"healer/internal/mesh"
@@ -39,7 +38,6 @@ const (
 type tailUndo struct {
 	*tailAttempt
 	group *mesh.Group
-	gate  repairs.Restoring
 	specs []rowsync.Spec
 	// cleared is set once the rows that might block the node's apply workers are removed. stuck is set if the
 	// workers stay stopped anyway.
@@ -63,7 +61,7 @@ func (t *tailAttempt) undoTail(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b := &tailUndo{tailAttempt: t, group: g, gate: repairs.Restoring{Repair: t.Repair}}
+	b := &tailUndo{tailAttempt: t, group: g}
 	for _, s := range rowsync.Specs(tables) {
 		if set := rows[s.Name]; set != nil && !mesh.OmitsRows(s.Omits) { // otherwise the table may differ by design
 			s.KeyColumns, s.Keys, s.Omits = set.KeyColumns, set.Keys, nil
@@ -188,9 +186,8 @@ func (b *tailUndo) checkSource(ctx context.Context) error {
 // mode returns the options for the comparison. It collects in busy the rows that the node lacks and that change
 // too often to be compared.
 func (b *tailUndo) mode(busy map[topology.TableName]*bykey.RowSet) rowsync.Mode {
-	return rowsync.Mode{Permit: b.gate, Options: rowsync.Options{
-		Cluster: b.plan.Cluster, Repair: true, Winner: rowsync.Source(b.source.Name), Copies: true, Barrier: b.await,
-		Guard: b.checkSource,
+	return b.restoring(rowsync.Mode{Options: rowsync.Options{
+		Cluster: b.plan.Cluster, Barrier: b.await,
 		Found: func(set bykey.RowSet, row bykey.Divergence) {
 			other := func(v bykey.RowVersion) bool { return v.Present != (v.Node == b.source.Name) }
 			if set.Whole || row.State != bykey.RowUnsettled || slices.ContainsFunc(row.Versions, other) {
@@ -201,7 +198,7 @@ func (b *tailUndo) mode(busy map[topology.TableName]*bykey.RowSet) rowsync.Mode 
 			}
 			busy[set.Table].Keys = append(busy[set.Table].Keys, row.Key)
 		},
-	}}
+	}}, b.source.Name, []string{b.plan.Node, b.source.Name})
 }
 
 func (b *tailUndo) copyBusyRows(ctx context.Context, busy map[topology.TableName]*bykey.RowSet) error {
@@ -294,7 +291,7 @@ func (b *tailUndo) clear(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	peers[0].Gate = b.gate
+	peers[0].Gate = b.restoringGate()
 	err = b.log.Clear(ctx, b.last().Span, peers[0], func(table topology.TableName) bool {
 		return slices.ContainsFunc(b.specs, func(s rowsync.Spec) bool { return s.Name == table && s.Problem == "" })
 	})

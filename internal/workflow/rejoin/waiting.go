@@ -111,7 +111,7 @@ func (b *tailUndo) restoreWaiting(ctx context.Context, w tail.Waiting, until top
 	if err != nil {
 		return false, err
 	}
-	peers[0].Gate, peers[1].Gate = b.gate, b.gate
+	peers[0].Gate, peers[1].Gate = b.restoringGate(), b.restoringGate()
 	written, equal, err := w.Restore(ctx, peers[0], peers[1], func(ctx context.Context, rows bykey.RowSet) error {
 		if err := cmp.Or(b.checkSource(ctx), b.checkWaiting(ctx, w)); err != nil {
 			return err

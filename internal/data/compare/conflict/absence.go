@@ -16,20 +16,6 @@ const (
 	Deposed
 )
 
-// overruled reports whether all changes that only the returned node has are to be discarded. f may be nil.
-func (f *Fork) overruled() bool { return f != nil && f.Return == Deposed && f.Merged.IsZero() }
-
-// afterDeposal returns the verdict for a row of a deposed primary: the survivors' version wins.
-func (s Situation) afterDeposal() (d Verdict, found bool) {
-	if !s.Fork.overruled() {
-		return d, false
-	}
-	if _, theirs, ok := s.sides(); ok {
-		return s.chosen(theirs, ByPrimary), true
-	}
-	return d, false
-}
-
 // afterAbsence returns the verdict for a row of a node that was only disconnected, unless d is already based on the times of
 // both sides' changes. It does not need the survivors' WAL: any difference that the returned node's own WAL does not explain
 // was made by the survivors.

@@ -65,8 +65,8 @@ func (r Resolution) MayMerge(s Situation) bool {
 	return found
 }
 
-// lastVersion returns the index of the version from the last update, provided that the row is not deleted and no operator has
-// chosen another version.
+// lastVersion returns the index of the version from the last update, provided that the row is not deleted and its winner does
+// not follow from an operator's choice or a primary's deposal.
 func (r Resolution) lastVersion(s Situation) (last int, found bool) {
 	if r.OrDefault() != LastUpdateWins || s.Duplicate || s.Touch.LostClash != nil {
 		return 0, false
@@ -79,7 +79,7 @@ func (r Resolution) lastVersion(s Situation) (last int, found bool) {
 				last = i
 			}
 		}
-	case d.Winner < 0 || d.Reason == Chosen || d.Reason == KeptSide || d.Reason.Assumed():
+	case d.Winner < 0 || d.Reason == Chosen || d.Reason == KeptSide || d.Reason == ByPrimary || d.Reason.Assumed():
 		return 0, false
 	default:
 		last = d.Winner

@@ -31,6 +31,8 @@ type Situation struct {
 	Strict bool
 	// Source names a node whose version always wins. Prefer names a node whose version wins when there is no evidence.
 	Source, Prefer string
+	// Successor names a node that has the history of a deposed primary's successors; see afterDeposal.
+	Successor string
 	// Kept is set if Source results from an operator's choice of one side of the fork. If Source is then empty, the row is
 	// deleted.
 	Kept bool
@@ -50,7 +52,7 @@ func (r Resolution) Decide(s Situation) Verdict { return s.orChosen(r.decideByHi
 func (r Resolution) Settled(s Situation) bool {
 	undated := slices.ContainsFunc(s.Versions, func(v Version) bool { return v.Present && !v.Dated() })
 	switch d := r.onEvidence(s); {
-	case s.Source != "":
+	case s.dictated():
 		return true
 	case d.Reason.Undecided(), undated && r.OrDefault() != LastUpdateWins: // an older write may win
 		return false
@@ -59,7 +61,10 @@ func (r Resolution) Settled(s Situation) bool {
 	}
 }
 
-// orChosen returns the verdict of decide, unless an operator's choice or the Strict option overrides it.
+// dictated reports whether a named node's version wins, so that no evidence is needed.
+func (s Situation) dictated() bool { return s.Source != "" || s.Successor != "" }
+
+// orChosen returns the verdict of decide, unless an operator's choice, a primary's deposal or the Strict option overrides it.
 func (s Situation) orChosen(decide func(Situation) Verdict) Verdict {
 	switch at := slices.Index(s.Names, s.Source); {
 	case at >= 0 && s.Kept:

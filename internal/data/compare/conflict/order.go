@@ -107,7 +107,7 @@ func (r Resolution) inOrder(s Situation, c claim) claim {
 // losing write may have followed the winner, or may belong to a different row. Neither is possible if a node that had the
 // losing write now has the winner.
 func (r Resolution) Disputed(s Situation) bool {
-	if s.Source != "" || Equal(s.Versions) {
+	if s.dictated() || Equal(s.Versions) {
 		return false
 	}
 	d := r.onEvidence(s)

@@ -34,6 +34,13 @@ type Source string
 // Policy implements Winner.
 func (s Source) Policy() bykey.Policy { return bykey.Policy{Source: string(s)} }
 
+// Successor names a node that has the history of a deposed primary's successors. Its rows win as those of a Source do, but by
+// package conflict's rule for deposed primaries, which is also the reason that is reported.
+type Successor string
+
+// Policy implements Winner.
+func (s Successor) Policy() bykey.Policy { return bykey.AfterDeposal(string(s)) }
+
 // policy returns the part of the options that applies when rows are compared by key.
 func (o Options) policy() (p bykey.Policy) {
 	if o.Winner != nil {

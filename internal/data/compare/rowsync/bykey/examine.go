@@ -137,6 +137,9 @@ func (v *Verifier) Situation(s *Suspect) conflict.Situation {
 		Strict: v.Policy.Strict, Source: v.Policy.Source, Prefer: v.Policy.Prefer,
 		Duplicate: v.Policy.Duplicate != nil && v.Policy.Duplicate(s.Table.Name, s.Key),
 	}
+	if v.Policy.deposal {
+		out.Source, out.Successor = "", v.Policy.Source
+	}
 	if node, ok := s.chosen(); ok {
 		out.Source, out.Kept = node, true
 	}

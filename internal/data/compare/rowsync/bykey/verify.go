@@ -81,7 +81,13 @@ type Policy struct {
 	// resolvesDuplicates keeps the later of two rows with the same unique value (see WithDuplicateResolution). hashes compares
 	// rows by 64-bit hashes instead of digests (see WithHashes).
 	resolvesDuplicates, hashes bool
+	// deposal is set if Source wins by the rule for a deposed primary, not by an operator's choice; see AfterDeposal.
+	deposal bool
 }
+
+// AfterDeposal returns the policy under which a deposed primary's rows lose against those of successor, a node that has the
+// history of the primaries after it.
+func AfterDeposal(successor string) Policy { return Policy{Source: successor, deposal: true} }
 
 func (p Policy) complete() Policy {
 	for _, d := range []struct {
