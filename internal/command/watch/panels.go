@@ -19,7 +19,7 @@ func (m *model) nodeLines(width int) []string {
 	s, c := m.reading.status, draw.Colours()
 	name := 4
 	for _, n := range s.Nodes {
-		name = max(name, len(n.Name))
+		name = max(name, len(n.Name)+lipgloss.Width(roleSign(s, n.Name)))
 	}
 	name = min(name, max(6, width-40)) + 1
 	lines := []string{draw.Paint(c.Dim, draw.Fit("node", name)+fmt.Sprintf("%-10s%-8s%-7s%-7s%s", "life", "server", "ready", "agent", "since"))}
@@ -28,11 +28,11 @@ func (m *model) nodeLines(width int) []string {
 		if !n.Since.IsZero() {
 			since = age(m.now.Sub(n.Since))
 		}
-		lines = append(lines, draw.Fit(draw.Line(n.Name), name)+draw.Paint(lifeColour(n.Life), draw.Fit(draw.Line(n.Life), 10))+
+		lines = append(lines, draw.Fit(roleSign(s, n.Name)+draw.Line(n.Name), name)+draw.Paint(lifeColour(n.Life), draw.Fit(draw.Line(n.Life), 10))+
 			mark(n.Reachable, "up", "down", 8)+mark(n.Ready, "yes", "no", 7)+mark(n.AgentAlive, "up", "gone", 7)+draw.Paint(c.Dim, since))
 	}
 	for _, w := range s.Witnesses {
-		lines = append(lines, draw.Fit(draw.Line(w.Name), name)+draw.Paint(c.Dim, draw.Fit("witness", 25))+mark(w.AgentAlive, "up", "gone", 7))
+		lines = append(lines, draw.Fit(roleSign(s, w.Name)+draw.Line(w.Name), name)+draw.Paint(c.Dim, draw.Fit("witness", 25))+mark(w.AgentAlive, "up", "gone", 7))
 	}
 	for _, n := range s.Nodes {
 		for _, found := range n.Conditions {
@@ -46,6 +46,21 @@ func (m *model) nodeLines(width int) []string {
 		lines = append(lines, draw.Paint(c.Warn, draw.Line(mixed)))
 	}
 	return append(lines, m.steered()...)
+}
+
+// primarySign marks the primary. The head of the screen explains it.
+const primarySign = "★"
+
+// roleSign is what precedes a node's name: the sign of the primary, as many spaces for the other nodes, or nothing if there is no
+// primary.
+func roleSign(s *api.Status, node string) string {
+	switch {
+	case s.Primary == nil || s.Primary.Node == "":
+		return ""
+	case s.Primary.Node == node:
+		return draw.Paint(draw.Colours().Accent, primarySign) + " "
+	}
+	return "  "
 }
 
 // steered are the operators' orders in force.

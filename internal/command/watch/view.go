@@ -92,6 +92,13 @@ func (m *model) head(width int) []string {
 	if s.Mode != "auto" && s.Mode != "" {
 		left += "  " + draw.Paint(c.Warn, "mode "+draw.Line(s.Mode))
 	}
+	switch p := s.Primary; {
+	case p == nil:
+	case p.Node != "":
+		left += "  " + draw.Paint(c.Accent, primarySign) + " primary " + draw.Line(p.Node)
+	case p.Vacant > 0: // otherwise no client follows the role
+		left += "  " + draw.Paint(c.Bad, "no primary for "+age(time.Duration(p.Vacant)))
+	}
 	lines := []string{spread(left, m.age(), width)}
 	for i, why := range s.Reasons {
 		if i == 2 && len(s.Reasons) > 3 {

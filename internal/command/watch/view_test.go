@@ -150,6 +150,11 @@ func frames(t *testing.T) map[string]*model {
 		event(t, 0, events.RecoveryVerified, "r", events.Verified{TransactionsRecovered: 1200, RowsCompared: 8000, RowsRepaired: 7, DurationMS: 900}))
 	old := now(mesh("n1", "n2", "n3"), "n2")
 	old.status.At = noon().Add(-42 * time.Second)
+	led, vacant := mesh("n1", "n2", "n3"), healing()
+	led.Primary, led.Witnesses = &api.Primary{Node: "n2", Term: 2}, refused.Witnesses
+	vacant.Primary = &api.Primary{Term: 1, Why: "n3 is lost", Vacant: api.Duration(2 * time.Second)}
+	longNamed := mesh("berlin", "a-name-of-thirty-two-characters-")
+	longNamed.Primary = &api.Primary{Node: longNamed.Nodes[1].Name, Term: 1}
 	all := append([]tea.Msg{now(healing(), "n3")}, eventsSoFar(t)...)
 	return map[string]*model{
 		"starting_80x24":     newModel(80, 24),
@@ -168,6 +173,9 @@ func frames(t *testing.T) map[string]*model {
 		"refused_60x24":      newModel(60, 24, now(refused)).keys("tab", "tab"),
 		"seven_100x24":       newModel(100, 24, now(seven)),
 		"seven_60x20":        newModel(60, 20, now(seven)).keys("tab"),
+		"primary_80x12":      newModel(80, 12, now(led)),
+		"primary_60x10":      newModel(60, 10, now(longNamed)),
+		"vacant_80x12":       newModel(80, 12, now(vacant)),
 		"stale_80x24":        newModel(80, 24, old),
 		"paused_80x24":       newModel(80, 24, now(mesh("n1", "n2", "n3"))).keys("p").with(all...),
 		"help_80x24":         newModel(80, 24, now(mesh("n1", "n2", "n3"))).keys("?"),
