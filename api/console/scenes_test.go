@@ -160,7 +160,7 @@ func scenes() map[string]*scene {
 	return map[string]*scene{
 		"healthy": healthyScene(), "healing": healingScene(), "refused": refusedScene(), "paused": pausedScene(), "unreachable": unreachableScene(),
 		"begun": begunScene(), "drifted": driftedScene(), "compared": comparedScene(), "healed": healedScene(), "choices": choicesScene(),
-		"incidents": incidentsScene(), "deploying": deployingScene(),
+		"incidents": incidentsScene(), "deploying": deployingScene(), "moved": movedScene(),
 	}
 }
 
@@ -351,6 +351,23 @@ func choicesScene() *scene {
 		want: map[string][]string{
 			"#verdict-title": {"Action needed"}, "#nodes": {"primary"},
 			"#verdict-body": {"2 duplicates in public.users", "healer repairs approve h1", "healer recovery approve d1", "ALTER PUBLICATION mesh"},
+		},
+	}
+}
+
+// movedScene is a mesh whose primary has moved twice. The events arrive out of order.
+func movedScene() *scene {
+	s := mesh()
+	s.Primary = &api.Primary{Node: "n2", Term: 3}
+	return &scene{
+		status: s,
+		past: []event{
+			{ago: 5 * time.Minute, kind: events.PrimaryChanged, node: "n2", data: events.NewPrimary{Node: "n2", Previous: "n3", Term: 3, Forced: true}},
+			{ago: time.Hour, kind: events.PrimaryChanged, node: "n3", data: events.NewPrimary{Node: "n3", Previous: "n1", Term: 2}},
+		},
+		want: map[string][]string{
+			"#verdict-body": {"The primary moved from n3 to n2 at 20", " min ago).", "An operator forced the move", "Nothing to do"},
+			"#events":       {"n3 is the primary in place of n1"},
 		},
 	}
 }

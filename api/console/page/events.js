@@ -13,6 +13,8 @@ export const kind = (e) => e.type.replace(/^healer\.v1\./, '');
 // is ignored.
 export function note(state, e) {
   if (state.events.some((x) => x.id === e.id)) return;
+  // The latest change of the primary is kept apart, because the events that follow it may push it out of the list.
+  if (kind(e) === 'primary.changed' && e.data.term > (state.promotion?.data.term ?? 0)) state.promotion = e;
   let i = state.events.findIndex((x) => x.time <= e.time);
   if (i < 0) i = state.events.length;
   state.events.splice(i, 0, e);
@@ -33,6 +35,7 @@ export function line(e, state) {
     case 'recovery.incomplete': return (d.left_out || []).map((l) => `${l.node} was left out: ${l.why}`).join('; ');
     case 'recovery.planned': return (d.lanes || []).map((l) => `${l.target} gets what it lacks from ${l.source}`).join(', ') || `for ${(d.survivors || []).join(', ')}`;
     case 'recovery.started': return `by the agent of ${e.source.split('/').at(-1)}`;
+    case 'primary.changed': return d.previous ? `${d.node} is the primary in place of ${d.previous}` : `${d.node} is the primary`;
     case 'link.stalled': return `nothing arrives from ${d.provider}: ${d.cause?.detail}; ${d.cause?.remedy}`;
     case 'schema.synced': return `${d.changes} changes made on ${(d.nodes || []).join(', ')}`;
     case 'link.relayed': return d.cause?.detail;

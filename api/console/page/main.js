@@ -10,7 +10,7 @@ import { incidents } from './incidents.js';
 import { drawEvents, note } from './events.js';
 import { askToRead, drawSteering, setUpSteering } from './steering.js';
 
-const state = { status: null, problem: '', answered: 0, streaming: false, events: [], runs: [], incidents: [], run: null };
+const state = { status: null, problem: '', answered: 0, streaming: false, events: [], promotion: null, runs: [], incidents: [], run: null };
 
 function draw() {
   const s = state.status;

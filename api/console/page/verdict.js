@@ -43,17 +43,31 @@ function headline(s) {
   return ['Degraded', 'Something is lost, late or switched off.'];
 }
 
+// A move of the primary is shown for as long as a newly opened page would learn of it; see follow.
+const moveShownFor = 6 * 3600 * 1000;
+
+// recentMove returns the event by which the current primary took over from another node, if that was recently.
+function recentMove({ status, promotion: e }) {
+  return e?.data.previous && e.data.node === status?.primary?.node && Date.now() - Date.parse(e.time) < moveShownFor ? e : null;
+}
+
+function moved(e) {
+  return el('p', { class: 'lead' }, el('strong', {}, `The primary moved from ${e.data.previous} to ${e.data.node}`), ` at ${stamp(e.time)} (`, ago(e.time), ').',
+    e.data.forced && ` An operator forced the move, so ${e.data.node} may lack transactions.`);
+}
+
 export function drawVerdict(state) {
-  const s = state.status, at = byID('verdict');
+  const s = state.status, at = byID('verdict'), move = recentMove(state);
   const kind = state.problem ? 'silent' : s ? s.state : 'unknown';
   at.dataset.state = kind;
   const [title, said] = state.problem
     ? ['This agent does not answer', s ? `Below is what it reported at ${stamp(new Date(state.answered).toISOString())}. Healing does not depend on this page: ask another agent, or healer status.` : 'Ask another agent, or healer status.']
     : s ? headline(s) : ['Asking the agent…', ''];
   show('verdict-title', [kind, title], () => [el('span', { class: 'mark', 'aria-hidden': true }, marks[kind]), el('span', { class: 'unseen' }, kind + ': '), title]);
-  show('verdict-body', [title, said, s && [s.reasons, s.refusals, s.held_repairs, s.last, s.control, s.advice, s.primary?.why, s.steer_by, Boolean(s.current)]], () => {
+  show('verdict-body', [title, said, move?.id, s && [s.reasons, s.refusals, s.held_repairs, s.last, s.control, s.advice, s.primary?.why, s.steer_by, Boolean(s.current)]], () => {
     if (!s) return el('p', { class: 'lead' }, said);
     return [
+      move && moved(move),
       el('p', { class: 'lead' }, said),
       ...waiting(s), otherReasons(s),
       s.primary?.why && [el('p', {}, `No primary: ${s.primary.why}.`), remedy(s.primary.remedy)],
