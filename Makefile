@@ -252,6 +252,7 @@ bench-verify: build postgres ## Time the comparison of a table, and what agents 
 # With the flags of make build, so that the packages are compiled already.
 .PHONY: lint
 lint: ## Check style, mistakes, and which package may import which
+	$(call go,run) ./internal/lab/headers $$(go list -f '{{.Dir}}' $(PKG))
 	$(LAZY_GC) GOMEMLIMIT=8GiB CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath" $(TOOL) golangci-lint run $(PKG)
 
 # Programs are built on these names: what they find in the release has to stay.
