@@ -587,7 +587,7 @@ linters:
       - path: (keeper/keeper|detector/gossip/(cluster|secure|heal|missing)|detector/pause|internal/command/meter/meter|internal/command/recovery/pace)_test\.go
         linters: [forbidigo]
         text: time\.Sleep
-      - path: (cmd/healer|internal/lab/(getpostgres|apiuse|headers))/main\.go
+      - path: (cmd/healer|internal/lab/(getpostgres|apiuse|headers|manual))/main\.go
         linters: [forbidigo]
         text: os\.Exit
       # The linker stamps the version.

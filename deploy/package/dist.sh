@@ -17,23 +17,26 @@ mkdir -p dist
 
 nfpm=$(go tool -modfile=tools/package/go.mod -n nfpm)
 
-# The completions are the same on every platform.
-complete=$(mktemp -d)
-trap 'rm -rf "$complete"' EXIT
-CGO_ENABLED=0 go build -trimpath -o "$complete/healer" ./cmd/healer
+# The manual and the completions are the same on every platform.
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+export MANUAL=$work/manual
+CGO_ENABLED=0 go run -trimpath ./internal/lab/manual "$MANUAL"
+find "$MANUAL" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
+CGO_ENABLED=0 go build -trimpath -o "$work/healer" ./cmd/healer
 
 for arch in "$@"; do
 	export GOARCH=$arch STAGE=dist/healer_${VERSION}_linux_$arch
 	mkdir -p "$STAGE/completion"
 	CGO_ENABLED=0 GOOS=linux go build -trimpath -ldflags "-s -w -buildid= -X main.version=$VERSION" -o "$STAGE/healer" ./cmd/healer
-	"$complete/healer" completion bash >"$STAGE/completion/healer.bash"
-	"$complete/healer" completion zsh >"$STAGE/completion/_healer"
-	"$complete/healer" completion fish >"$STAGE/completion/healer.fish"
+	"$work/healer" completion bash >"$STAGE/completion/healer.bash"
+	"$work/healer" completion zsh >"$STAGE/completion/_healer"
+	"$work/healer" completion fish >"$STAGE/completion/healer.fish"
 	# One more agent for each further database, with directories of its own.
 	sed -e 's|/etc/healer/|&%i/|g' -e 's|/var/lib/healer|&-%i|' -e 's|^StateDirectory=healer$|&-%i|' -e 's|^Description=.*|& (%i)|' \
 		deploy/package/healer-agent.service >"$STAGE/healer-agent@.service"
-	cp README.md deploy/package/healer-agent.service deploy/package/agent.env "$STAGE"
-	cp --parents deploy/prometheus/alerts.yaml deploy/grafana/healer.json "$STAGE"
+	cp deploy/package/healer-agent.service deploy/package/agent.env "$STAGE"
+	cp -r "$MANUAL/." "$STAGE"
 	tar -C dist --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner \
 		--mode=u=rwX,go=rX -cf - "${STAGE#dist/}" | gzip -n >"$STAGE.tar.gz"
 	for packager in deb rpm; do
@@ -41,4 +44,13 @@ for arch in "$@"; do
 	done
 	rm -rf "$STAGE"
 done
+
+# nfpm decides by itself what it takes of a tree.
+if command -v dpkg-deb >/dev/null; then
+	for deb in dist/*.deb; do
+		dpkg-deb -x "$deb" "$work/unpacked"
+		diff -r "$MANUAL" "$work/unpacked/usr/share/doc/healer"
+		rm -rf "$work/unpacked"
+	done
+fi
 (cd dist && sha256sum ./*.tar.gz ./*.deb ./*.rpm >SHA256SUMS)

@@ -1,5 +1,5 @@
-# The .deb and the .rpm; `make dist` fills in what starts with a dollar sign. Every file has
-# its mode here: that of a checkout is as the umask was.
+# The .deb and the .rpm; `make dist` fills in what starts with a dollar sign. Every file but
+# those of the manual, which dist.sh writes anew, has its mode here: that of a checkout is as the umask was.
 name: healer
 arch: ${GOARCH}
 platform: linux
@@ -56,24 +56,10 @@ contents:
     dst: /usr/share/fish/vendor_completions.d/healer.fish
     expand: true
     file_info: {mode: 0644}
-  - src: docs/*.md
-    dst: /usr/share/doc/healer/docs
-    file_info: {mode: 0644}
-  - src: events/schema/README.md
-    dst: /usr/share/doc/healer/events/schema/README.md
-    file_info: {mode: 0644}
-  - src: chaos/scenarios/README.md
-    dst: /usr/share/doc/healer/chaos/scenarios/README.md
-    file_info: {mode: 0644}
-  - src: deploy/prometheus/alerts.yaml
-    dst: /usr/share/doc/healer/deploy/prometheus/alerts.yaml
-    file_info: {mode: 0644}
-  - src: deploy/grafana/healer.json
-    dst: /usr/share/doc/healer/deploy/grafana/healer.json
-    file_info: {mode: 0644}
-  - src: README.md
-    dst: /usr/share/doc/healer/README.md
-    file_info: {mode: 0644}
+  - src: ${MANUAL}
+    dst: /usr/share/doc/healer
+    type: tree
+    expand: true
 scripts:
   postinstall: deploy/package/postinstall.sh
   preremove: deploy/package/preremove.sh
