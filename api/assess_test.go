@@ -95,12 +95,12 @@ func TestAssess(t *testing.T) {
 		"back, and not compared yet": {
 			func(s *api.Status) { s.Nodes[1].Uncompared = []string{"n1"} },
 			api.Degraded,
-			[]string{"n2: was away while gaps of n1 were carried, and is still to be compared"},
+			[]string{"n2: was away while transactions of n1 were recovered, and is still to be compared"},
 		},
 		"taken back with its gap open, comparison pending": {
 			func(s *api.Status) { s.Nodes[1].Uncompared = []string{"n1", "n2"} },
 			api.Degraded,
-			[]string{"n2: was away while gaps of n1 were carried, and may have rows that others have changed or deleted since, and is still to be compared"},
+			[]string{"n2: was away while transactions of n1 were recovered, and may have rows that other nodes have since changed or deleted, and is still to be compared"},
 		},
 		"no subscription": {
 			func(s *api.Status) {

@@ -131,7 +131,7 @@ func TestPermanentErrorStopsItsLaneOnly(t *testing.T) {
 		}
 		f := decode[events.Failed](t, only(t, b.bus, events.RecoveryFailed))
 		if f.Reason != "42501" || f.On != "n3" || f.Hint != "GRANT pg_maintain TO healer" || f.Retry || f.TransactionsRecovered != 20 ||
-			f.UnsentText(dead) != "12 bytes only on "+dead+" until it returns" {
+			f.UnsentText(dead) != "12 bytes of unsent WAL are only on "+dead+" until it returns" {
 			t.Errorf("%+v", f)
 		}
 		// The mark of n3 is still there, and the next run continues from it.
@@ -315,7 +315,7 @@ func TestCancel(t *testing.T) {
 					t.Errorf("%d events of the cancellation: want %d", n, c.events)
 				}
 				for _, e := range b.bus.of(events.RecoveryCancelled) {
-					if f := decode[events.Failed](t, e); f.UnsentText(dead) != "12 bytes only on "+dead+" until it returns" {
+					if f := decode[events.Failed](t, e); f.UnsentText(dead) != "12 bytes of unsent WAL are only on "+dead+" until it returns" {
 						t.Errorf("its text about unsent transactions is %q", f.UnsentText(dead))
 					}
 				}

@@ -70,7 +70,7 @@ func Decide(h *History, peer PeerView, slots []topology.Slot) Action {
 	hold := func(why string) Action { return Action{Kind: Hold, Peer: peer.Name, Why: why} }
 	switch {
 	case hasKept && hasSeed:
-		return Action{Kind: Promote, Peer: peer.Name, Why: "a promotion was interrupted"}
+		return Action{Kind: Promote, Peer: peer.Name, Why: "the activation of a new recovery slot was interrupted"}
 	case !peer.Reachable:
 		return hold("cannot read " + peer.Name + ": " + peer.Problem)
 	case !hasKept && !hasSeed && !h.current():
@@ -78,12 +78,12 @@ func Decide(h *History, peer PeerView, slots []topology.Slot) Action {
 	case !hasKept && !hasSeed:
 		return Action{Kind: Create, Peer: peer.Name, Why: "no recovery slot yet"}
 	case len(peer.Gaps) > 0:
-		return hold(fmt.Sprintf("%s has an open gap of %s", peer.Name, strings.Join(peer.Gaps, ", ")))
+		return hold(fmt.Sprintf("%s has an unfinished recovery of transactions from %s", peer.Name, strings.Join(peer.Gaps, ", ")))
 	}
 	point, covered, lacks := h.Covered(peer)
 	switch {
 	case !covered && lacks == "":
-		return hold("not enough samples of this node yet")
+		return hold("this node's replication progress has not been sampled often enough yet")
 	case !covered:
 		return hold(lacks)
 	case hasKept:
@@ -97,7 +97,7 @@ func Decide(h *History, peer PeerView, slots []topology.Slot) Action {
 func decideRecoverySlot(kept topology.Slot, point Point, lacks string, hold func(string) Action) Action {
 	switch {
 	case kept.Confirmed == 0:
-		return hold("the slot is being made")
+		return hold("the slot is being created")
 	case kept.Active:
 		return hold("the slot is in use")
 	case point.At <= kept.Confirmed:
@@ -109,11 +109,11 @@ func decideRecoverySlot(kept topology.Slot, point Point, lacks string, hold func
 func decideSeed(seed topology.Slot, point Point, lacks string, hold func(string) Action) Action {
 	switch {
 	case seed.Confirmed == 0:
-		return hold("the slot is being made")
+		return hold("the slot is being created")
 	case point.At < seed.Confirmed && lacks != "":
 		return hold(lacks)
 	case point.At < seed.Confirmed:
-		return hold("no sample since the slot was made")
+		return hold("this node's replication progress has not been sampled since the slot was created")
 	}
 	return Action{Kind: Promote, Peer: seed.To, Why: lacks}
 }

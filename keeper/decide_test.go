@@ -41,17 +41,17 @@ func TestDecide(t *testing.T) {
 		"behind, an older point holds": {
 			h, n3(lsns{"n1": 29}),
 			[]topology.Slot{kept},
-			Action{Kind: Advance, Slot: "r", To: 100, Why: "n3 has n1 only up to 0/1D of 0/1E"},
+			Action{Kind: Advance, Slot: "r", To: 100, Why: "n3 has applied the transactions of n1 only up to 0/1D, and this node up to 0/1E"},
 		},
 		"behind every point": {
 			h, n3(lsns{"n1": 19}),
 			[]topology.Slot{kept},
-			Action{Kind: Hold, Why: "n3 has n1 only up to 0/13 of 0/1E"},
+			Action{Kind: Hold, Why: "n3 has applied the transactions of n1 only up to 0/13, and this node up to 0/1E"},
 		},
 		"no subscription": {
 			h, n3(lsns{}),
 			[]topology.Slot{kept},
-			Action{Kind: Hold, Why: "n3 has no subscription to n1, whose transactions up to 0/1E are in the log here"},
+			Action{Kind: Hold, Why: "n3 has no subscription to n1, whose transactions up to 0/1E are in this node's WAL"},
 		},
 		"unreachable": {
 			h,
@@ -69,7 +69,7 @@ func TestDecide(t *testing.T) {
 			h,
 			PeerView{Name: "n3", Reachable: true, Progress: lsns{"n1": 30}, Gaps: []string{"n1"}},
 			[]topology.Slot{kept},
-			Action{Kind: Hold, Why: "n3 has an open gap of n1"},
+			Action{Kind: Hold, Why: "n3 has an unfinished recovery of transactions from n1"},
 		},
 		"never backwards": {
 			h, all,
@@ -89,7 +89,7 @@ func TestDecide(t *testing.T) {
 		"being copied": {
 			h, all,
 			[]topology.Slot{with(kept, func(s *topology.Slot) { s.Confirmed = 0 })},
-			Action{Kind: Hold, Why: "the slot is being made"},
+			Action{Kind: Hold, Why: "the slot is being created"},
 		},
 		"missing": {h, all, nil, Action{Kind: Create, Why: "no recovery slot yet"}},
 		"missing, but this node was not read": {
@@ -109,12 +109,12 @@ func TestDecide(t *testing.T) {
 		"seed covered only before it": {
 			h, n3(lsns{"n1": 20}),
 			[]topology.Slot{seed},
-			Action{Kind: Hold, Why: "n3 has n1 only up to 0/14 of 0/1E"},
+			Action{Kind: Hold, Why: "n3 has applied the transactions of n1 only up to 0/14, and this node up to 0/1E"},
 		},
 		"seed younger than the samples": {
 			h, all,
 			[]topology.Slot{with(seed, func(s *topology.Slot) { s.Confirmed = 250 })},
-			Action{Kind: Hold, Why: "no sample since the slot was made"},
+			Action{Kind: Hold, Why: "this node's replication progress has not been sampled since the slot was created"},
 		},
 		"seed replaces a lost slot": {
 			h, all,
@@ -125,17 +125,17 @@ func TestDecide(t *testing.T) {
 			h,
 			PeerView{Name: "n3"},
 			[]topology.Slot{seed, kept},
-			Action{Kind: Promote, Why: "a promotion was interrupted"},
+			Action{Kind: Promote, Why: "the activation of a new recovery slot was interrupted"},
 		},
 		"one sample is none": {
 			observed(Sample{Flushed: 100}), all,
 			[]topology.Slot{kept},
-			Action{Kind: Hold, Why: "not enough samples of this node yet"},
+			Action{Kind: Hold, Why: "this node's replication progress has not been sampled often enough yet"},
 		},
 		"an unknown provider makes no point": {
 			observed(Sample{Flushed: 100}, Sample{Flushed: 200, Unknown: []string{"sub"}}), all,
 			[]topology.Slot{kept},
-			Action{Kind: Hold, Why: "not enough samples of this node yet"},
+			Action{Kind: Hold, Why: "this node's replication progress has not been sampled often enough yet"},
 		},
 		"nothing of an origin asks for nothing": {
 			observed(Sample{Flushed: 100}, Sample{Flushed: 200, Progress: lsns{"n1": 0}}),

@@ -163,11 +163,11 @@ func lacking(p Point, peer PeerView) string {
 		}
 		have, ok := peer.Progress[origin]
 		if !ok {
-			return fmt.Sprintf("%s has no subscription to %s, whose transactions up to %s are in the log here",
+			return fmt.Sprintf("%s has no subscription to %s, whose transactions up to %s are in this node's WAL",
 				peer.Name, origin, need)
 		}
 		if have < need {
-			return fmt.Sprintf("%s has %s only up to %s of %s", peer.Name, origin, have, need)
+			return fmt.Sprintf("%s has applied the transactions of %s only up to %s, and this node up to %s", peer.Name, origin, have, need)
 		}
 	}
 	return ""

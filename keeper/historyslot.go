@@ -119,12 +119,12 @@ func (l *historySlotLoop) act(ctx context.Context, a historySlotAction, t topolo
 	}
 	if a.mark != t.Marked {
 		if err := l.store.MarkHistory(ctx, a.mark); err != nil {
-			return fmt.Errorf("replace the mark: %w", err)
+			return fmt.Errorf("record how far back the retained WAL reaches: %w", err)
 		}
 	}
 	if a.create {
 		if err := l.store.CreateHistory(ctx); err != nil {
-			return fmt.Errorf("make the slot: %w", err)
+			return fmt.Errorf("create the slot: %w", err)
 		}
 		l.k.log.Info("history slot in place", "node", l.k.node)
 	}
@@ -139,7 +139,7 @@ func (l *historySlotLoop) act(ctx context.Context, a historySlotAction, t topolo
 	}
 	for _, to := range stops {
 		if err := l.k.store.Advance(ctx, slot.Name, to); err != nil {
-			return fmt.Errorf("move the slot: %w", err)
+			return fmt.Errorf("advance the slot: %w", err)
 		}
 	}
 	return nil
@@ -154,12 +154,12 @@ func (l *historySlotLoop) logChange(t topology.Trail, err error) {
 	case err != nil:
 		l.problem = err.Error()
 	case !t.Room:
-		l.problem = "max_replication_slots leaves no room for it: see healer doctor"
+		l.problem = "no replication slot is free: raise max_replication_slots (see healer doctor)"
 	}
 	switch {
 	case was == "" && l.problem != "":
-		l.k.log.Warn("history slot is not kept: "+l.problem, "node", l.k.node)
+		l.k.log.Warn("cannot maintain the history slot, which retains recent WAL for resolving conflicts: "+l.problem, "node", l.k.node)
 	case was != "" && l.problem == "":
-		l.k.log.Info("history slot is kept again", "node", l.k.node)
+		l.k.log.Info("the history slot is maintained again", "node", l.k.node)
 	}
 }

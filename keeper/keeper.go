@@ -56,10 +56,10 @@ const (
 // New checks the options; nothing runs before Start.
 func New(o Options) (*Keeper, error) {
 	if o.Node == "" || o.Store == nil {
-		return nil, errors.New("keeper: a node and a store are needed")
+		return nil, errors.New("keeper: a node and a store are required")
 	}
 	if slices.Contains(o.Peers, o.Node) {
-		return nil, errors.New("keeper: " + o.Node + " is not a peer of itself")
+		return nil, errors.New("keeper: " + o.Node + " cannot be its own peer")
 	}
 	k := &Keeper{
 		node: o.Node, store: o.Store, needed: o.Needed, onEvent: o.OnEvent, log: o.Log, woken: make(chan struct{}),
@@ -197,7 +197,7 @@ func (k *Keeper) sampled(s Sample, err error) {
 		k.problem = err.Error()
 		k.history.Interrupt()
 	case len(s.Unknown) > 0:
-		k.problem = "subscription " + s.Unknown[0] + " reads from a node that is not known"
+		k.problem = "it is not known which node subscription " + s.Unknown[0] + " reads from"
 		k.history.Observe(s)
 	default:
 		k.problem = ""
@@ -212,7 +212,7 @@ func (k *Keeper) sampled(s Sample, err error) {
 	}
 	switch {
 	case was == "" && k.problem != "":
-		k.log.Warn("recovery slots are not moved forward: "+k.problem, "node", k.node)
+		k.log.Warn("recovery slots cannot be advanced, so they retain more WAL: "+k.problem, "node", k.node)
 	case was != "" && k.problem == "":
 		k.log.Info("the node can be read again", "node", k.node)
 	}
@@ -228,7 +228,7 @@ func (k *Keeper) logSnapshot(ctx context.Context, flushed topology.LSN) {
 	if err == nil {
 		k.snapshotAt = flushed
 	} else if ctx.Err() == nil && !k.snapshotFailed {
-		k.log.Warn("cannot log a standby snapshot: clones will read more WAL than they need", "node", k.node, "error", err)
+		k.log.Warn("cannot log a standby snapshot: a recovery will read more WAL than it needs", "node", k.node, "error", err)
 	}
 	k.snapshotFailed = err != nil
 }

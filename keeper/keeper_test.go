@@ -185,7 +185,7 @@ func TestKeeperMakesAndMovesSlots(t *testing.T) {
 			t.Fatalf("slots are at %d and %d, want 2000 and 1000", a, b)
 		}
 		st := k.Status()
-		if why := st.Peers[1].Why; why != "n3 has n1 only up to 0/A of 0/14" || !st.Peers[1].Covering() {
+		if why := st.Peers[1].Why; why != "n3 has applied the transactions of n1 only up to 0/A, and this node up to 0/14" || !st.Peers[1].Covering() {
 			t.Errorf("status of n3 is %+v", st.Peers[1])
 		}
 		if at, ok := k.Newest("n1", 10); !ok || at != 1000 {
@@ -289,7 +289,7 @@ func TestSlotThatCannotBeMoved(t *testing.T) {
 		f.set(func() { f.stuck = nil })
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		lost, kept := strings.Count(log.String(), "is not kept"), strings.Count(log.String(), "is kept again")
+		lost, kept := strings.Count(log.String(), "cannot maintain the"), strings.Count(log.String(), "is maintained again")
 		if lost != 2 || kept != 2 {
 			t.Errorf("of two slots that could not be moved the log says %d times so, and %d times that they can:\n%s", lost, kept, log)
 		}

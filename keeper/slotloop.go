@@ -112,7 +112,7 @@ func (l *slotLoop) act(ctx context.Context, a Action, slots []topology.Slot) err
 	limits, store := l.k.limits, l.k.store
 	switch a.Kind {
 	case Create:
-		return bounded(ctx, limits.Create, "make the slot", func(ctx context.Context) error {
+		return bounded(ctx, limits.Create, "create the slot", func(ctx context.Context) error {
 			return store.CreateSeed(ctx, l.peer)
 		})
 	case Promote:
@@ -121,7 +121,7 @@ func (l *slotLoop) act(ctx context.Context, a Action, slots []topology.Slot) err
 		if _, kept := find(slots, topology.SlotHistory, ""); !kept && l.k.trail != nil {
 			_ = l.k.trail.check(ctx)
 		}
-		if err := bounded(ctx, limits.Create, "promote the slot", func(ctx context.Context) error {
+		if err := bounded(ctx, limits.Create, "activate the new slot", func(ctx context.Context) error {
 			return store.Promote(ctx, l.peer)
 		}); err != nil {
 			return err
@@ -133,7 +133,7 @@ func (l *slotLoop) act(ctx context.Context, a Action, slots []topology.Slot) err
 		return nil
 	case Advance:
 		l.moved = time.Now()
-		err := bounded(ctx, limits.Advance, "move the slot", func(ctx context.Context) error {
+		err := bounded(ctx, limits.Advance, "advance the slot", func(ctx context.Context) error {
 			return store.Advance(ctx, a.Slot, a.To)
 		})
 		if err != nil {
@@ -187,14 +187,14 @@ func (l *slotLoop) watchRisk(slots []topology.Slot) {
 		return
 	}
 	if risk == "" {
-		l.k.log.Info("slot is no longer at risk", "node", l.k.node, "peer", l.peer)
+		l.k.log.Info("replication slot is no longer at risk", "node", l.k.node, "peer", l.peer)
 		return
 	}
 	why := fmt.Sprintf("it retains %s of WAL", topology.SizeText(worst.RetainedBytes))
 	if risk != "retained" {
 		why += " and its wal_status is " + risk
 	}
-	l.k.log.Warn("slot is at risk: "+why, "node", l.k.node, "peer", l.peer, "slot", worst.Name)
+	l.k.log.Warn("replication slot is at risk: "+why, "node", l.k.node, "peer", l.peer, "slot", worst.Name)
 	l.k.onEvent(Event{Kind: AtRisk, Peer: l.peer, Slot: worst, Why: why})
 }
 
@@ -207,8 +207,8 @@ func (l *slotLoop) logChange(err error) {
 	}
 	switch {
 	case was == "" && err != nil:
-		l.k.log.Warn("recovery slot is not kept: "+l.problem, "node", l.k.node, "peer", l.peer)
+		l.k.log.Warn("cannot maintain the recovery slot: "+l.problem, "node", l.k.node, "peer", l.peer)
 	case was != "" && err == nil:
-		l.k.log.Info("recovery slot is kept again", "node", l.k.node, "peer", l.peer)
+		l.k.log.Info("the recovery slot is maintained again", "node", l.k.node, "peer", l.peer)
 	}
 }

@@ -58,7 +58,7 @@ func decode(queries []Query, answers [][]byte) error {
 			continue
 		}
 		if err := json.Unmarshal(answers[i], q.Into); err != nil {
-			return fmt.Errorf("answer of the server: %w", err)
+			return fmt.Errorf("read the server's answer: %w", err)
 		}
 	}
 	return nil

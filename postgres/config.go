@@ -73,7 +73,7 @@ func poolOf(from *session.Source, dial session.Dial) (*pgxpool.Pool, error) {
 
 // ErrUnwanted is a cause with which to cancel a context when the result of a read is no longer needed. The connection is then
 // closed at once.
-var ErrUnwanted = errors.New("the answer is not wanted any more")
+var ErrUnwanted = errors.New("the query's result is no longer needed")
 
 // cancelStatement returns a handler that cancels the running statement when its context ends, and waits briefly for the result.
 // Otherwise the statement could continue on the server, waiting for a lock or creating a slot. If the context's cause is
@@ -144,9 +144,9 @@ func CheckDSN(dsn string) (Endpoint, error) {
 	}
 	switch {
 	case p.Get("host") == "" && p.Get("hostaddr") == "":
-		return Endpoint{}, errors.New("it names no host: add host=NAME")
+		return Endpoint{}, errors.New("no host is given: add host=NAME")
 	case p.Get("dbname") == "":
-		return Endpoint{}, errors.New("it names no database: add dbname=NAME")
+		return Endpoint{}, errors.New("no database is given: add dbname=NAME")
 	case p.Get("gssencmode") == "require":
 		return Endpoint{}, errors.New("gssencmode=require asks for encryption by GSSAPI, which Healer does not support: use sslmode")
 	}

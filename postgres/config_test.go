@@ -11,13 +11,13 @@ func TestOpenRejects(t *testing.T) {
 	for dsn, want := range map[string]string{ //nolint:gosec // no secret: what must not be shown
 		"host=h port=abc dbname=app password=hunter2":                "port",
 		"host=h dbname=app sslmode=hunter2":                          "sslmode",
-		"host=h user=u password=hunter2":                             "names no database",
+		"host=h user=u password=hunter2":                             "no database is given",
 		"postgres://u:hunter2@h:99999999/app":                        "port",
 		"postgres://u:hunter2/x@h/app":                               "",
 		"password='hunter2 host=h dbname=app":                        "",
 		"host=h dbname=app password=hunter2 sslrootcert=/no/hunter2": "",
 		"host=h dbname=app hunter2":                                  "",
-		"port=5432 dbname=app":                                       "names no host",
+		"port=5432 dbname=app":                                       "no host is given",
 		"hostname=h dbname=app":                                      "did you mean host",
 		"host=h dbname=app gssencmode=require":                       "GSSAPI",
 	} {

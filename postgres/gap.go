@@ -26,7 +26,8 @@ func waitingBriefly() Query {
 // the rows written since that LSN still have to be verified. The change is atomic and safe to repeat.
 func (s *Server) MarkGap(ctx context.Context, lost string, from, to topology.LSN) (topology.GapMark, error) {
 	if to < from {
-		return topology.GapMark{}, topology.Faultf(topology.Permanent, "gap_backwards", "gap of %s ends at %v before it begins at %v", lost, to, from)
+		return topology.GapMark{}, topology.Faultf(topology.Permanent, "gap_backwards", "invalid range of missing transactions of %s: it ends at LSN %v, "+
+			"before its start at %v", lost, to, from)
 	}
 	made := topology.GapMark{Origin: lost, From: from, To: to, Mark: mark.Gap(s.Database(), lost, from, to)}
 	if first, err := s.MarkFirst(ctx, mark.GapsOf(s.Database(), lost), made.Mark); err != nil || first {
@@ -74,7 +75,7 @@ func (s *Server) UnmarkGap(ctx context.Context, lost string, to topology.LSN) er
 			if g.To > to {
 				return &topology.Fault{
 					Class: topology.Conflict, Code: "gap_grew", Node: s.name,
-					Err: fmt.Errorf("gap of %s reaches to %v, only %v is verified", lost, g.To, to),
+					Err: fmt.Errorf("the recovery of %s now extends to LSN %v, but is verified only up to %v", lost, g.To, to),
 				}
 			}
 			if err := DropMark(ctx, tx, g.Mark); err != nil {

@@ -91,8 +91,8 @@ func (s *Server) blocking(ctx context.Context, pid uint32) func() blockers {
 func (h blockers) fault(node string, err error) *topology.Fault {
 	f := &topology.Fault{
 		Class: topology.Transient, Code: CodeLocked, Node: node,
-		Hint: "on " + node + ": SELECT * FROM pg_locks WHERE NOT granted shows who waits; end the session that holds the lock, or wait for it",
-		Err:  fmt.Errorf("a table of %s is locked: %w", node, err),
+		Hint: "on " + node + ": SELECT * FROM pg_locks WHERE NOT granted shows the waiting sessions; terminate the session that holds the lock, or wait for it",
+		Err:  fmt.Errorf("a table on %s is locked: %w", node, err),
 	}
 	if len(h.By) == 0 {
 		return f
@@ -129,7 +129,8 @@ func (h blockers) describe(node string) (held, remedy string) {
 	if h.Table == "" {
 		what = "a row"
 	}
-	return fmt.Sprintf("%s on %s is locked by %s", what, node, strings.Join(who, " and ")), "wait for it, or on " + node + ": " + strings.Join(ends, "; ")
+	return fmt.Sprintf("%s on %s is locked by %s", what, node, strings.Join(who, " and ")), "wait until the lock is released, or run on " + node + ": " +
+		strings.Join(ends, "; ")
 }
 
 // waiting is a session that waits, and those that block it.
@@ -171,7 +172,7 @@ func (s *Server) Waiting(ctx context.Context) (*topology.Fault, error) {
 	if err := s.JSON(ctx, &w, waitingSQL); err != nil || w == nil {
 		return nil, err
 	}
-	return w.fault(s.name, fmt.Errorf("session %d, %s, waits for it", w.PID, w.Kind)), nil
+	return w.fault(s.name, fmt.Errorf("session %d (%s) is waiting for the lock", w.PID, w.Kind)), nil
 }
 
 // oneLine puts a statement on one line.

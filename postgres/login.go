@@ -27,7 +27,7 @@ func (s *Server) RefusesLogin(ctx context.Context, sub conninfo.Params) (why, fi
 	case !is.Login:
 		return "the role is NOLOGIN", "ALTER ROLE " + role + " LOGIN"
 	case !is.Connect:
-		return "it may not connect to the database", "GRANT CONNECT ON DATABASE " + Ident(s.Database()) + " TO " + role
+		return "the role may not connect to the database", "GRANT CONNECT ON DATABASE " + Ident(s.Database()) + " TO " + role
 	}
 	var refusal *pgconn.PgError
 	if !errors.As(s.tryLogin(ctx, sub), &refusal) {
@@ -35,11 +35,11 @@ func (s *Server) RefusesLogin(ctx context.Context, sub conninfo.Params) (why, fi
 	}
 	switch {
 	case refusal.Code == "42501":
-		return "it may not replicate", "ALTER ROLE " + role + " REPLICATION"
+		return "the role lacks the REPLICATION attribute", "ALTER ROLE " + role + " REPLICATION"
 	case refusal.Code == "28P01" && is.Expired:
-		return "its password has expired", "ALTER ROLE " + role + " VALID UNTIL 'infinity'"
+		return "the role's password has expired", "ALTER ROLE " + role + " VALID UNTIL 'infinity'"
 	case refusal.Code == "28P01" && sub.Get("password") != "":
-		return "the subscription's password is refused", ""
+		return "the subscription's password is rejected", ""
 	}
 	return "", "" // inconclusive: pg_hba.conf may treat this host differently, or the subscriber may use a password file
 }

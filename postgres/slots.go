@@ -157,7 +157,7 @@ func Pause(ctx context.Context, d time.Duration) error {
 func noSlot(node, name string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "slot_missing", Node: node,
-		Hint: "the keeper creates missing recovery slots; a node whose slot is missing may need a rebuild",
+		Hint: "the node's agent creates missing recovery slots; a node whose slot is missing may need a rebuild",
 		Err:  fmt.Errorf("replication slot %q: %w", name, ErrNoSlot),
 	}
 }

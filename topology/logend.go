@@ -38,17 +38,17 @@ type Unsent struct {
 func (u Unsent) UnsentText(node string) string {
 	asOf := ""
 	if !u.UnsentAsOf.IsZero() {
-		asOf = ", by its log as of " + u.UnsentAsOf.UTC().Format("2006-01-02 15:04:05.000Z")
+		asOf = ", as of " + u.UnsentAsOf.UTC().Format("2006-01-02 15:04:05.000Z")
 	}
 	switch {
 	case u.AcknowledgedKept:
-		return fmt.Sprintf("no commit that %s has acknowledged is only there", node)
+		return fmt.Sprintf("every commit that %s has acknowledged is also on another node", node)
 	case u.UnsentUnknown != "":
-		return fmt.Sprintf("how much is only on %s is not known: %s", node, u.UnsentUnknown)
+		return fmt.Sprintf("the amount of unsent WAL on %s is not known: %s", node, u.UnsentUnknown)
 	case u.UnsentBytes == nil:
 		return ""
 	case *u.UnsentBytes == 0:
-		return fmt.Sprintf("0 bytes only on %s%s", node, asOf)
+		return fmt.Sprintf("%s had no unsent WAL%s", node, asOf)
 	}
-	return fmt.Sprintf("%s only on %s until it returns%s", SizeText(*u.UnsentBytes), node, asOf)
+	return fmt.Sprintf("%s of unsent WAL are only on %s until it returns%s", SizeText(*u.UnsentBytes), node, asOf)
 }

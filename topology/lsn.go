@@ -16,7 +16,7 @@ type LSN uint64
 func ParseLSN(s string) (LSN, error) {
 	hi, lo, ok := strings.Cut(s, "/")
 	if !ok {
-		return 0, fmt.Errorf("LSN %q has no slash: want two hexadecimal numbers such as 16/B374D848", s)
+		return 0, fmt.Errorf("LSN %q has no slash: expected two hexadecimal numbers such as 16/B374D848", s)
 	}
 	h, err := strconv.ParseUint(hi, 16, 32)
 	if err != nil {

@@ -229,10 +229,10 @@ func WhyOwed(node string, origins []string) string {
 		}
 	}
 	if len(others) > 0 {
-		why = append(why, "was away while gaps of "+strings.Join(others, ", ")+" were carried")
+		why = append(why, "was away while transactions of "+strings.Join(others, ", ")+" were recovered")
 	}
 	if len(others) < len(origins) {
-		why = append(why, "may have rows that others have changed or deleted since")
+		why = append(why, "may have rows that other nodes have since changed or deleted")
 	}
 	return strings.Join(why, ", and ")
 }
@@ -245,16 +245,16 @@ func WhyAhead(nodes []NodeState) string {
 	for _, n := range nodes {
 		for _, sub := range n.Subscriptions {
 			if sub.Relayed() {
-				return fmt.Sprintf("what %s writes is relayed to %s through %s", sub.Provider, n.Name, sub.Takeover.Via)
+				return fmt.Sprintf("changes from %s are relayed to %s through %s", sub.Provider, n.Name, sub.Takeover.Via)
 			}
 		}
 		for _, f := range n.Fences {
 			for _, other := range nodes {
 				if sub, reads := other.From(f.Origin); reads && sub.Enabled && other.Name != n.Name {
-					return fmt.Sprintf("%s receives what %s writes, and %s is fenced off from it", other.Name, f.Origin, n.Name)
+					return fmt.Sprintf("%s receives changes from %s, but %s is fenced off from it", other.Name, f.Origin, n.Name)
 				}
 				if sub, unknown := other.UnknownTo(f.Origin); unknown && sub.Enabled {
-					return fmt.Sprintf("subscription %s of %s may read from %s, and %s is fenced off from it", sub.Name, other.Name, f.Origin, n.Name)
+					return fmt.Sprintf("subscription %s on %s may read from %s, but %s is fenced off from it", sub.Name, other.Name, f.Origin, n.Name)
 				}
 			}
 		}

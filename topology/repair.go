@@ -32,7 +32,7 @@ type Repair struct {
 
 // Note returns a sentence for reports that says where the versions are saved.
 func (r Repair) Note() string {
-	return fmt.Sprintf("replaced versions of rows are saved on host %s: healer repairs show %s", r.Host, r.ID)
+	return fmt.Sprintf("the old versions of replaced rows are saved on host %s: healer repairs show %s", r.Host, r.ID)
 }
 
 // HeldRepair is an automatic repair of one table that waits for an operator's approval.

@@ -30,7 +30,7 @@ func RelayLock(provider string) int64 { return RecoveryLock("relay\x00" + provid
 func (s Subscription) RelayedFlow(subscriber string) Flow {
 	return Flow{
 		Provider: s.Provider, Subscriber: subscriber, Subscription: s.Name, State: FlowRelayed, Via: s.Takeover.Via,
-		Cause: Cause{Kind: s.Takeover.Cause, Detail: "what " + s.Provider + " writes is relayed through " + s.Takeover.Via},
+		Cause: Cause{Kind: s.Takeover.Cause, Detail: "changes from " + s.Provider + " are relayed through " + s.Takeover.Via},
 	}
 }
 

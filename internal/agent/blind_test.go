@@ -36,7 +36,7 @@ func TestUnrefreshedTablesAreNamedAndFilled(t *testing.T) {
 	}
 	c.script("n1", `INSERT INTO invoice VALUES (1), (2); INSERT INTO log VALUES ('a'), ('a')`)
 	c.Exec("n2", `INSERT INTO invoice VALUES (3)`)
-	c.because("n3", "n2 misses what n1 writes to public.invoice, public.log")
+	c.because("n3", "n2 does not receive the changes that n1 makes to public.invoice, public.log")
 	c.answers("verify", 3, "public.invoice", "healer link refresh --dry-run")
 	c.answers("verify --tables public.invoice", 1, "id=3")
 	c.answers("link refresh --dry-run", 1, "sub_n2_from_n1 of n2 would be refreshed", "id=3")
@@ -44,7 +44,7 @@ func TestUnrefreshedTablesAreNamedAndFilled(t *testing.T) {
 		t.Errorf("a dry run has left %d rows", got)
 	}
 	c.answers("link refresh", 1, "--keyless")
-	if _, said := c.command("doctor"); !strings.Contains(said, "table_unreceived") || strings.Contains(said, "writes to public.account") {
+	if _, said := c.command("doctor"); !strings.Contains(said, "table_unreceived") || strings.Contains(said, "makes to public.account") {
 		t.Errorf("while rows are missing, doctor says:\n%s", said)
 	}
 	c.says("was refreshed", "link", "refresh", "--keyless")

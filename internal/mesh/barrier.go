@@ -32,7 +32,7 @@ func ByFlag(flag string, limit time.Duration, wait Barrier) Barrier {
 	return Within(limit, wait, func(err error) error {
 		return &topology.Fault{
 			Class: topology.Transient, Code: "replication_late", Err: err,
-			Hint: "see what holds up the replication with healer status, or allow it more time with " + flag,
+			Hint: "run healer status to see what delays replication, or allow more time with " + flag,
 		}
 	})
 }

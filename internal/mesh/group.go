@@ -58,7 +58,7 @@ func (g *Group) WithLinks(links []engine.Pair) *Group {
 func (g *Group) Unreachable() error {
 	for _, n := range g.Nodes {
 		if !n.Reachable {
-			return NodeUnreachable(n, "see that the server runs and accepts the DSN")
+			return NodeUnreachable(n, "check that the server is running and accepts the node's dsn")
 		}
 	}
 	return nil
@@ -80,7 +80,7 @@ func (g *Group) UnknownProvider() error {
 		for _, to := range g.Nodes {
 			if sub, unknown := to.UnknownTo(from.Name); unknown {
 				return topology.Faultf(topology.Transient, topology.FindingLinkUnknown,
-					"nothing shows yet which node subscription %s of %s reads from: it may be %s", sub.Name, to.Name, from.Name)
+					"it is not known yet which node subscription %s on %s reads from: it may be %s", sub.Name, to.Name, from.Name)
 			}
 		}
 	}
@@ -111,7 +111,7 @@ func (g *Group) Server(node string) Server { return g.mesh.servers[node] }
 func (g *Group) Session(ctx context.Context, node string) (*pgconn.PgConn, error) {
 	s, ok := g.mesh.servers[node]
 	if !ok {
-		return nil, topology.Faultf(topology.Permanent, "node_unknown", "there is no server for node %q", node)
+		return nil, topology.Faultf(topology.Permanent, "node_unknown", "no server is configured for node %q", node)
 	}
 	return s.Session(ctx)
 }

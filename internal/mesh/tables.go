@@ -105,7 +105,7 @@ func (g *Group) TablesBy(ctx context.Context, subscribed func(ctx context.Contex
 		}
 		for _, name := range copying[i] {
 			t := byName[name]
-			t.Name, t.Copying = name, "the first copy from "+link.From+" to "+link.To+" is not finished: see the log of "+link.To
+			t.Name, t.Copying = name, "the initial table copy from "+link.From+" to "+link.To+" is not finished: see the server log of "+link.To
 			byName[name] = t
 		}
 	}

@@ -57,7 +57,7 @@ func TestTablesHaveWhatEveryLinkReplicates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const copying = "the first copy from n1 to n3 is not finished: see the log of n3"
+	const copying = "the initial table copy from n1 to n3 is not finished: see the server log of n3"
 	if diff := cmp.Diff([]mesh.Table{
 		{Name: name("a"), Nodes: []string{"n2", "n3"}, Links: []engine.Pair{n23}, Copying: copying},
 		{Name: name("b"), Nodes: []string{"n1", "n2", "n3"}, Links: []engine.Pair{n12, n13, n21}, Columns: []string{"b", "c"}, Filters: []string{"x > 1", "x > 2"}},

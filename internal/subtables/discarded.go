@@ -83,6 +83,6 @@ func (d Discarded) Finding() topology.Finding {
 	return topology.Finding{
 		Code:   "transactions_discarded",
 		Detail: fmt.Sprintf("Spock has discarded %s committed at %s: rows may be missing or outdated", what, d.last().Format(time.RFC3339)),
-		Remedy: "spock.exception_log on " + d.To + " has the errors. This ends when the rows are found equal: healer verify --repair --dry-run",
+		Remedy: "see the errors in spock.exception_log on " + d.To + ". This finding clears once a comparison finds the rows equal: healer verify --repair --dry-run",
 	}
 }

@@ -17,5 +17,5 @@ func ByHand(n topology.NodeState, name string) string {
 	if _, err := engines.Dialect(n.Engine).Create(engine.Link{Name: name}); errors.As(err, &f) {
 		return f.Hint
 	}
-	return "as " + n.Engine + " documents it"
+	return "follow the documentation of " + n.Engine
 }

@@ -76,7 +76,7 @@ func (r Refresh) refreshOn(ctx context.Context, node string) error {
 			continue
 		}
 		if err := r.Engine.Refresh(ctx, u.To, u.From); err != nil {
-			return fmt.Errorf("refresh subscription %s, which needs every table that %s publishes: %w", u.Subscription, u.From, err)
+			return fmt.Errorf("refresh subscription %s (every table that %s publishes must exist on the subscriber): %w", u.Subscription, u.From, err)
 		}
 	}
 	return nil
@@ -87,7 +87,7 @@ func (r Refresh) tables(ctx context.Context) ([]rowsync.Spec, error) {
 	missed := map[topology.TableName]bool{}
 	for _, u := range r.Missed {
 		if f := u.Finding(); u.Extension != "" {
-			return nil, engine.Unsupported(u.Extension, "be mended by a refresh: "+f.Detail, f.Remedy)
+			return nil, engine.Unsupported(u.Extension, "fix this with a subscription refresh: "+f.Detail, f.Remedy)
 		}
 		for _, t := range u.Tables {
 			missed[t] = true

@@ -67,7 +67,7 @@ func Names(tables []topology.TableName) string {
 
 // Finding describes the unreceived tables as a problem to report for the subscriber.
 func (u Unreceived) Finding() topology.Finding {
-	f := topology.Finding{Code: topology.FindingUnreceived, Detail: fmt.Sprintf("%s misses what %s writes to %s: ", u.To, u.From, u.Names())}
+	f := topology.Finding{Code: topology.FindingUnreceived, Detail: fmt.Sprintf("%s does not receive the changes that %s makes to %s: ", u.To, u.From, u.Names())}
 	if u.Extension == "" {
 		f.Detail += fmt.Sprintf("subscription %q needs a refresh", u.Subscription)
 		f.Remedy = "healer link refresh --dry-run"
@@ -79,7 +79,7 @@ func (u Unreceived) Finding() topology.Finding {
 	}
 	first := postgres.Ident(u.Tables[0].Schema) + "." + postgres.Ident(u.Tables[0].Name)
 	f.Detail += "their replication sets differ"
-	f.Remedy = fmt.Sprintf("on %s, add each table to the set that has it on %s, such as: SELECT %s('default', %s); then: healer verify --repair --dry-run",
+	f.Remedy = fmt.Sprintf("on %s, add each table to the replication set that contains it on %s, such as: SELECT %s('default', %s); then: healer verify --repair --dry-run",
 		u.From, u.To, add, postgres.Literal(first))
 	return f
 }

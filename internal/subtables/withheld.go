@@ -166,17 +166,18 @@ func (o Offer) Finding(tables []topology.TableName) topology.Finding {
 	if len(tables) > len(quoted) {
 		list += ", ..."
 	}
-	f := topology.Finding{Code: harm.TableWithheld, Detail: fmt.Sprintf("%s misses what %s writes to %s: ", o.To, o.From, Names(tables))}
+	f := topology.Finding{Code: harm.TableWithheld, Detail: fmt.Sprintf("%s does not receive the changes that %s makes to %s: ", o.To, o.From, Names(tables))}
 	if len(o.Gone) == 0 {
-		f.Detail += "not in publication " + strings.Join(o.Subscription.Publications, " or ") + " any more"
-		f.Remedy = fmt.Sprintf("on %s, after creating what is gone: ALTER PUBLICATION %s ADD TABLE %s; or, if it is meant, on %s: ALTER SUBSCRIPTION %s REFRESH PUBLICATION WITH (copy_data = false)",
+		f.Detail += "no longer in publication " + strings.Join(o.Subscription.Publications, " or ")
+		f.Remedy = fmt.Sprintf("on %s, create any table that was dropped, then run: ALTER PUBLICATION %s ADD TABLE %s; or, if the removal is intended, on %s: "+
+			"ALTER SUBSCRIPTION %s REFRESH PUBLICATION WITH (copy_data = false)",
 			o.From, postgres.Ident(o.Subscription.Publications[0]), list, o.To, postgres.Ident(o.Subscription.Name))
 		return f
 	}
 	f.Detail += "publication " + strings.Join(o.Gone, ", ") + " does not exist"
-	f.Remedy = fmt.Sprintf("on %s, make it as it is on the other nodes, such as: CREATE PUBLICATION %s FOR TABLE %s", o.From, postgres.Ident(o.Gone[0]), list)
+	f.Remedy = fmt.Sprintf("on %s, create the publication as on the other nodes, such as: CREATE PUBLICATION %s FOR TABLE %s", o.From, postgres.Ident(o.Gone[0]), list)
 	if o.version < 180000 { // before 18, decoding fails at any change that is older than the publication
-		f.Remedy += fmt.Sprintf("; then, if the link still fails: SELECT pg_replication_slot_advance(%s, pg_current_wal_lsn())", postgres.Literal(o.Subscription.Slot))
+		f.Remedy += fmt.Sprintf("; then, if the subscription still fails: SELECT pg_replication_slot_advance(%s, pg_current_wal_lsn())", postgres.Literal(o.Subscription.Slot))
 	}
 	return f
 }
@@ -200,7 +201,7 @@ func refuseWithheld(ctx context.Context, g *mesh.Group, refreshed []engine.Pair)
 		}
 		if len(tables) > 0 {
 			f := o.Finding(tables)
-			return &topology.Fault{Class: topology.Permanent, Code: f.Code, Node: o.From, Hint: f.Remedy, Err: fmt.Errorf("%s, and a refresh would hide that", f.Detail)}
+			return &topology.Fault{Class: topology.Permanent, Code: f.Code, Node: o.From, Hint: f.Remedy, Err: fmt.Errorf("%s; refreshing the subscription would only hide the problem", f.Detail)}
 		}
 	}
 	return nil

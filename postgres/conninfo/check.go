@@ -29,7 +29,7 @@ func (p Params) Hosts() ([]Host, error) {
 	n := max(1, len(names), len(addrs))
 	switch {
 	case len(names) > 0 && len(addrs) > 0 && len(names) != len(addrs):
-		return nil, fmt.Errorf("host has %d names and hostaddr %d addresses", len(names), len(addrs))
+		return nil, fmt.Errorf("host has %d names, but hostaddr has %d addresses", len(names), len(addrs))
 	case len(ports) > 1 && len(ports) != n:
 		return nil, fmt.Errorf("port has %d numbers for %d hosts", len(ports), n)
 	}
@@ -39,7 +39,7 @@ func (p Params) Hosts() ([]Host, error) {
 		h.Name, h.Addr = at(names, i), at(addrs, i)
 		if h.Addr != "" {
 			if _, err := netip.ParseAddr(h.Addr); err != nil {
-				return nil, errors.New("hostaddr is no numeric address: a name belongs to host")
+				return nil, errors.New("hostaddr is not a numeric address: use host for a host name")
 			}
 		}
 		if h.Name == "" {
@@ -61,7 +61,7 @@ func portOf(s string) (uint16, error) {
 	}
 	n, err := strconv.ParseUint(s, 10, 16)
 	if err != nil || n == 0 {
-		return 0, errors.New("port is no number from 1 to 65535")
+		return 0, errors.New("port is not a number from 1 to 65535")
 	}
 	return uint16(n), nil
 }
@@ -87,13 +87,13 @@ func (p Params) Check() error {
 		v := p.Get(k.name)
 		fits := func(one string) bool { return one == v || (strings.HasPrefix(one, "TLS") && strings.EqualFold(one, v)) }
 		if v != "" && k.values != nil && !slices.ContainsFunc(k.values, fits) {
-			return fmt.Errorf("%s is none of %s", k.name, strings.Join(k.values, ", "))
+			return fmt.Errorf("%s must be one of %s", k.name, strings.Join(k.values, ", "))
 		}
 	}
 	for _, key := range []string{"connect_timeout", "keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count", "tcp_user_timeout"} {
 		if v := strings.Trim(p.Get(key), space); v != "" {
 			if _, err := strconv.ParseInt(v, 10, 32); err != nil {
-				return fmt.Errorf("%s is no whole number", key)
+				return fmt.Errorf("%s is not an integer", key)
 			}
 		}
 	}
@@ -119,7 +119,7 @@ func (p Params) checkTLS() error {
 	case p.Get("sslnegotiation") == "direct" && (weak || mode == "" && p.Get("sslrootcert") != "system"):
 		return errors.New("sslnegotiation=direct needs sslmode=require, verify-ca or verify-full")
 	case highest != "" && strings.ToLower(cmp.Or(p.Get("ssl_min_protocol_version"), "TLSv1.2")) > strings.ToLower(highest):
-		return errors.New("ssl_min_protocol_version, TLSv1.2 where it is not given, is higher than ssl_max_protocol_version")
+		return errors.New("ssl_min_protocol_version (TLSv1.2 by default) is higher than ssl_max_protocol_version")
 	case p.Get("min_protocol_version") > p.Get("max_protocol_version") && p.Get("max_protocol_version") != "":
 		return errors.New("min_protocol_version is higher than max_protocol_version")
 	}
@@ -133,11 +133,11 @@ func checkAuth(methods string) error {
 		name, forbidden := strings.CutPrefix(m, "!")
 		switch {
 		case !slices.Contains([]string{"password", "md5", "gss", "sspi", "scram-sha-256", "oauth", "none"}, name):
-			return errors.New("require_auth has a method that is none of password, md5, gss, sspi, scram-sha-256, oauth, none")
+			return errors.New("require_auth has an unknown method: use password, md5, gss, sspi, scram-sha-256, oauth or none")
 		case forbidden != strings.HasPrefix(all[0], "!"):
-			return errors.New("require_auth has methods with a ! and others without")
+			return errors.New(`require_auth cannot mix methods with and without "!"`)
 		case slices.Contains(all[:i], m):
-			return errors.New("require_auth has a method twice")
+			return errors.New("require_auth lists a method twice")
 		}
 	}
 	return nil

@@ -121,15 +121,16 @@ func (p Params) ForClient() Params {
 // value: then it is quoted only if it resembles a keyword.
 func unknown(name string, secret bool) error {
 	if near := suggestion(name); near != "" {
-		return fmt.Errorf("%q is no keyword of libpq: did you mean %s?", name, near)
+		return fmt.Errorf("%q is not a libpq keyword: did you mean %s?", name, near)
 	}
 	if typographic(name) {
 		return errTypographic
 	}
 	if secret || !regexp.MustCompile(`^[a-z][a-z0-9_.]{1,39}$`).MatchString(name) {
-		return errors.New("a word in it is no keyword of libpq: a value with spaces stands in single quotes; in a URL special characters are escaped, @ as %40")
+		return errors.New("the connection string has a word that is not a libpq keyword: put a value with spaces in single quotes; in a URL, escape special characters, " +
+			"such as @ as %40")
 	}
-	return fmt.Errorf("%q is no keyword of libpq: a setting of the server is written options='-c %s=...'", name, name)
+	return fmt.Errorf("%q is not a libpq keyword: write a server setting as options='-c %s=...'", name, name)
 }
 
 // suggestion returns the keyword that was probably meant, or "".

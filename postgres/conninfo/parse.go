@@ -53,7 +53,7 @@ func params(words []word) (p Params) {
 
 func split(dsn string) ([]word, error) {
 	if strings.ContainsRune(dsn, 0) {
-		return nil, errors.New("it has a byte that is zero")
+		return nil, errors.New("the connection string contains a zero byte")
 	}
 	for _, scheme := range []string{"postgres://", "postgresql://"} {
 		if rest, ok := strings.CutPrefix(dsn, scheme); ok {
@@ -75,16 +75,16 @@ func splitWords(s string) (words []word, err error) {
 		case typographic(key):
 			return nil, errTypographic
 		case !ok && len(words) == 0:
-			return nil, errors.New("it is neither a URL nor a list of keyword=value pairs")
+			return nil, errors.New("the connection string is neither a URL nor a list of keyword=value pairs")
 		case !ok || key == "" || strings.ContainsAny(key, space):
-			return nil, errors.New("a word in it is no keyword=value pair: a value with spaces stands in single quotes")
+			return nil, errors.New("the connection string has a word that is not a keyword=value pair: put a value with spaces in single quotes")
 		}
 		rest = strings.TrimLeft(rest, space)
 		quoted := strings.HasPrefix(rest, "'")
 		var value string
 		value, s, ok = cutValue(rest, quoted)
 		if !ok {
-			return nil, errors.New("a single quote in it is not closed")
+			return nil, errors.New("the connection string has a single quote that is not closed")
 		}
 		words = append(words, word{Param{key, value}, !quoted && isSecret(key)})
 	}
@@ -115,7 +115,7 @@ func cutValue(s string, quoted bool) (value, rest string, ok bool) {
 	return b.String(), "", !quoted
 }
 
-var errTypographic = errors.New("it has typographic quotes, as word processors insert them: use plain ones, or none")
+var errTypographic = errors.New("the connection string has typographic quotes, as word processors insert them: use plain ones, or none")
 
 // typographic reports whether a text has quotes or spaces that only look like normal
 // ones.

@@ -86,8 +86,8 @@ func TestAcceptsTheSameAsLibpq(t *testing.T) {
 // TestErrorsNameTheKeyword has typical mistakes with their errors.
 func TestErrorsNameTheKeyword(t *testing.T) {
 	for dsn, want := range map[string]string{
-		"hostname=10.0.0.1 dbname=app":                `"hostname" is no keyword of libpq: did you mean host?`,
-		"host=a password=s3cret username=u":           `"username" is no keyword of libpq: did you mean user?`,
+		"hostname=10.0.0.1 dbname=app":                `"hostname" is not a libpq keyword: did you mean host?`,
+		"host=a password=s3cret username=u":           `"username" is not a libpq keyword: did you mean user?`,
 		"host=a databse=app":                          `did you mean dbname?`,
 		"HOST=a":                                      `did you mean host?`,
 		"host=a prot=5432":                            `did you mean port?`,
@@ -99,10 +99,10 @@ func TestErrorsNameTheKeyword(t *testing.T) {
 		"host=a password=my s3cret":                   `single quotes`,
 		"postgres://u:my/s3?cret=x@h/app":             `@ as %40`,
 		"postgres://u@h/app?password=a&s3cret=x@y":    `single quotes`,
-		"host=a sslmode=s3cret":                       `sslmode is none of disable, allow`,
-		"host=a port=s3cret":                          `port is no number`,
-		"hostaddr=s3cret":                             `hostaddr is no numeric address`,
-		"postgres://u:s3cret@h/app?connect_timeout=x": `connect_timeout is no whole number`,
+		"host=a sslmode=s3cret":                       `sslmode must be one of disable, allow`,
+		"host=a port=s3cret":                          `port is not a number`,
+		"hostaddr=s3cret":                             `hostaddr is not a numeric address`,
+		"postgres://u:s3cret@h/app?connect_timeout=x": `connect_timeout is not an integer`,
 	} {
 		_, err := Parse(dsn)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3") {
@@ -167,7 +167,7 @@ func TestService(t *testing.T) {
 	if err != nil || got.String() != "host=a port=6432 dbname=app user=me" {
 		t.Errorf("%s, %v", got, err)
 	}
-	for name, want := range map[string]string{"none": "not in the service file", "bad": "did you mean host", "deep": "names another"} {
+	for name, want := range map[string]string{"none": "not defined in the service file", "bad": "did you mean host", "deep": "refers to another"} {
 		if _, err := (Params{}).FromService(name, file); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", name, err, want)
 		}

@@ -28,9 +28,9 @@ func (p Params) FromService(name, file string) (Params, error) {
 		key, value, ok := strings.Cut(line, "=")
 		switch {
 		case !ok:
-			return nil, errors.New("a line of the service is no keyword=value")
+			return nil, errors.New("a line in the service file is not of the form keyword=value")
 		case key == "service":
-			return nil, errors.New("the service names another one")
+			return nil, errors.New("the service refers to another service, which libpq does not allow")
 		case !known(key):
 			return nil, unknown(key, false)
 		case p.Get(key) == "":
@@ -38,7 +38,7 @@ func (p Params) FromService(name, file string) (Params, error) {
 		}
 	}
 	if !found {
-		return nil, errors.New("its service is not in the service file")
+		return nil, errors.New("the service is not defined in the service file")
 	}
 	return p, p.Check()
 }

@@ -28,7 +28,7 @@ func splitURL(s string) (words []word, err error) {
 		case part == "" && query == "":
 			continue
 		case !ok || strings.Contains(value, "="):
-			return nil, errors.New("a parameter after the ? in it is not of the form keyword=value")
+			return nil, errors.New("a parameter after the ? in the URL is not of the form keyword=value")
 		}
 		words = append(words, word{Param{key, value}, open})
 	}
@@ -50,7 +50,7 @@ func splitHosts(s string) (words []word, rest string, err error) {
 			host, tail, ok = strings.Cut(inner, "]")
 			port, _ = strings.CutPrefix(tail, ":")
 			if !ok || host == "" || (tail != "" && tail[0] != ':') {
-				return nil, "", errors.New("a host in it begins with [ and is no IPv6 address in brackets")
+				return nil, "", errors.New("a host in the URL begins with [ but is not an IPv6 address in brackets")
 			}
 		}
 		hosts, ports = append(hosts, host), append(ports, port)
@@ -70,10 +70,10 @@ func unescape(words []word) ([]word, error) {
 		for _, s := range []*string{&w.Key, &w.Value} {
 			plain, err := url.PathUnescape(strings.Trim(*s, " "))
 			if strings.Contains(strings.Trim(*s, " "), " ") {
-				return nil, errors.New("a URL has no spaces: write %20")
+				return nil, errors.New("a URL must not contain spaces: write %20")
 			}
 			if err != nil || strings.ContainsRune(plain, 0) {
-				return nil, errors.New("an escape (%) in it is not two hexadecimal digits of a character")
+				return nil, errors.New("a % in the URL must be followed by two hexadecimal digits other than 00")
 			}
 			*s = plain
 		}

@@ -150,7 +150,7 @@ func (e *Engine) awaitApplied(ctx context.Context, p awaitedLink, lsn topology.L
 			look = time.Now().Add(max(enabledCheckEvery, 5*pause))
 		}
 		if err := postgres.Pause(ctx, pause); err != nil {
-			return fmt.Errorf("%s has applied %s up to %v, not yet to %v: %w", p.To, p.From, applied, lsn, err)
+			return fmt.Errorf("%s has applied the changes of %s up to LSN %v, not yet to %v: %w", p.To, p.From, applied, lsn, err)
 		}
 	}
 }
@@ -159,6 +159,6 @@ func disabled(d Dialect, node, subscription string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "subscription_disabled", Node: node,
 		Hint: "on " + node + ": " + d.Enable(subscription),
-		Err:  fmt.Errorf("subscription %q was disabled, and not by Healer", subscription),
+		Err:  fmt.Errorf("subscription %q was disabled, but not by Healer", subscription),
 	}
 }

@@ -35,7 +35,7 @@ func (e *Engine) LoginCause(ctx context.Context, node, provider string) (topolog
 	var full bool
 	if l.from.JSON(ctx, &full, sendersFullSQL) == nil && full {
 		return topology.Cause{
-			Kind: topology.CauseNoWorker, Detail: provider + " has no free walsender for it",
+			Kind: topology.CauseNoWorker, Detail: provider + " has no free walsender for the subscription",
 			Remedy: "raise max_wal_senders on " + provider + ", and restart the server",
 		}, true
 	}

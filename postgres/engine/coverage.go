@@ -98,7 +98,7 @@ func (e *Engine) Coverage(ctx context.Context, node, slot string, from topology.
 	if d, ok := t.Dialect.(Enrolling); ok {
 		members = d.Members()
 	} else if t.plugged() != nil {
-		return Coverage{}, Unsupported(t.Name(), "say when tables entered its replication sets", "repair with --source")
+		return Coverage{}, Unsupported(t.Name(), "report when tables were added to its replication sets", "repair with --source")
 	}
 	var got struct {
 		Members []member

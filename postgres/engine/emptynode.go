@@ -27,7 +27,7 @@ func (e *Engine) correctEmptyNodes(o topology.Observation) {
 func missingExtension(d Dialect) topology.Finding {
 	return topology.Finding{
 		Code: "engine_missing", Blocking: true, Detail: "the database has no extension " + d.Extension(),
-		Remedy: "if the server is new: CREATE EXTENSION " + d.Extension() + ", and add the node as " + d.Extension() +
-			" documents it; otherwise correct dsn or engine in the cluster's file",
+		Remedy: "if the server is new: CREATE EXTENSION " + d.Extension() + ", and add the node as the documentation of " + d.Extension() +
+			" describes; otherwise correct dsn or engine in the configuration file",
 	}
 }

@@ -108,7 +108,7 @@ func (e *Engine) server(node string) (*postgres.Server, error) {
 	if !ok {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "unknown_node", Node: node,
-			Hint: "name a node of the configuration", Err: fmt.Errorf("node %q is not configured", node),
+			Hint: "use a node name from the configuration file", Err: fmt.Errorf("node %q is not configured", node),
 		}
 	}
 	return s, nil

@@ -96,7 +96,7 @@ func (e *Engine) neededBy(ctx context.Context, node string, own bool) (w neededT
 				return w, false, err
 			}
 			if err != nil {
-				e.log.Debug("it is unknown how a table is published", "node", node, "peer", peer, "author", author, "error", err)
+				e.log.Debug("cannot determine how a table is published", "node", node, "peer", peer, "author", author, "error", err)
 				complete = false
 			}
 		}
@@ -159,7 +159,7 @@ func (e *Engine) addNeeded(ctx context.Context, w *neededTables, node, peer, aut
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "publications_differ", Node: node,
 				Hint: "publish the table with the same row filter and columns on every node",
-				Err:  errors.New("table " + t.String() + " is published in different ways by its authors or for its subscribers"),
+				Err:  errors.New("table " + t.String() + " is not published with the same row filter and columns by all nodes and to all subscribers"),
 			}
 		}
 		w.tables[t] = shape

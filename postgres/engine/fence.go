@@ -77,7 +77,7 @@ func (e *Engine) Fence(ctx context.Context, node string, sub topology.Subscripti
 	}
 	if sub.Provider == "" {
 		return topology.Fence{}, topology.Faultf(topology.Permanent, "no_provider",
-			"%s: subscription %q cannot be fenced: which node it reads from is unknown", node, sub.Name)
+			"%s: cannot fence (disable) subscription %q, because it is not known which node it reads from", node, sub.Name)
 	}
 	t, err := e.dialectOf(ctx, s)
 	if err != nil {
@@ -167,8 +167,8 @@ func fenceTx(ctx context.Context, tx postgres.Tx, s *postgres.Server, t nodeDial
 		if m.Fence.Origin != sub.Provider {
 			return topology.Fence{}, &topology.Fault{
 				Class: topology.Conflict, Code: "fenced_otherwise", Node: s.Name(),
-				Hint: "let the other recovery end first",
-				Err:  fmt.Errorf("subscription %q is fenced off from %s, not %s", now.name, m.Fence.Origin, sub.Provider),
+				Hint: "wait for the other recovery to finish",
+				Err:  fmt.Errorf("subscription %q is already disabled for the recovery of %s, not of %s", now.name, m.Fence.Origin, sub.Provider),
 			}
 		}
 		// Keep an existing mark: it has the identity that was known when the node was lost.
@@ -222,7 +222,7 @@ func (e *Engine) Unfence(ctx context.Context, node string, fence topology.Fence)
 	}
 	m, ok := mark.ParseFence(s.Database(), fence.Mark)
 	if !ok {
-		return topology.Faultf(topology.Permanent, "bad_mark", "%q is not a fence mark of database %s", fence.Mark, s.Database())
+		return topology.Faultf(topology.Permanent, "bad_mark", "replication origin %q is not Healer's record of a fenced subscription in database %s", fence.Mark, s.Database())
 	}
 	t, err := e.dialectOf(ctx, s)
 	if err != nil {
@@ -298,8 +298,8 @@ func (e *Engine) awaitStop(ctx context.Context, s *postgres.Server, t nodeDialec
 		if errors.Is(err, context.DeadlineExceeded) {
 			return &topology.Fault{
 				Class: topology.Transient, Code: "worker_running", Node: s.Name(),
-				Hint: "see pg_blocking_pids() of the apply worker: end the session it waits for",
-				Err:  fmt.Errorf("the apply worker of subscription %q is disabled but still in a transaction: %w", now.Name, err),
+				Hint: "find the session that blocks the apply worker with pg_blocking_pids(), and terminate it",
+				Err:  fmt.Errorf("subscription %q is disabled, but its apply worker is still in a transaction: %w", now.Name, err),
 			}
 		}
 		if err != nil {
@@ -311,7 +311,7 @@ func (e *Engine) awaitStop(ctx context.Context, s *postgres.Server, t nodeDialec
 func noSubscription(s *postgres.Server, sub topology.Subscription) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "no_subscription", Node: s.Name(),
-		Hint: "what it had applied is no longer known: rebuild the node",
+		Hint: "its replication progress was lost with it: rebuild the node",
 		Err:  fmt.Errorf("subscription %q (oid %d) does not exist", sub.Name, sub.ID),
 	}
 }

@@ -28,7 +28,7 @@ func findings(d Dialect, b base, c catalog, n topology.NodeState, peers int) []t
 	if b.InRecovery {
 		out = append(out, topology.Finding{
 			Code: "in_recovery", Blocking: true, Detail: "the server is a standby",
-			Remedy: "promote it, or name the primary in the configuration",
+			Remedy: "promote it, or point the node's dsn at its primary",
 		})
 	}
 	return out
@@ -46,10 +46,10 @@ func settings(b base) []topology.Finding {
 			Remedy: fmt.Sprintf("ALTER SYSTEM SET %s = '%s'", name, value),
 		})
 	}
-	want("wal_level", "logical", true, "its WAL cannot be decoded (a restart is needed to change it)")
-	want("track_commit_timestamp", "on", true, "conflicts cannot be decided (a restart is needed to change it)")
-	want("max_slot_wal_keep_size", "-1", false, "a recovery slot may lose its WAL when it is needed")
-	want("idle_replication_slot_timeout", "0", false, "a recovery slot is idle by nature and would be invalidated")
+	want("wal_level", "logical", true, "the WAL cannot be decoded (a restart is needed to change it)")
+	want("track_commit_timestamp", "on", true, "conflicts cannot be resolved without commit timestamps (a restart is needed to change it)")
+	want("max_slot_wal_keep_size", "-1", false, "PostgreSQL may remove WAL that a recovery slot retains for a recovery")
+	want("idle_replication_slot_timeout", "0", false, "PostgreSQL would invalidate Healer's recovery slots, which are normally idle")
 	return out
 }
 
@@ -73,7 +73,8 @@ func privileges(b base) []topology.Finding {
 	if !b.ConnInfo {
 		out = append(out, topology.Finding{
 			Code: "grant", Remedy: "GRANT SELECT (subconninfo) ON pg_subscription TO " + role,
-			Detail: "role " + b.Role + " may not read pg_subscription.subconninfo: providers are known by their slots, and adding, readmitting or rebuilding a node needs --connection",
+			Detail: "role " + b.Role + " may not read pg_subscription.subconninfo: Healer has to identify publishers by their slots, and adding, " +
+				"readmitting or rebuilding a node needs --connection",
 		})
 	}
 	missing(b.Stats, "see what an apply worker is doing", "GRANT pg_read_all_stats TO "+role)
@@ -114,7 +115,7 @@ func capacityFindings(b base, c catalog, n topology.NodeState, peers int) []topo
 			return
 		}
 		out = append(out, topology.Finding{
-			Code: code, Detail: fmt.Sprintf("%d of %s = %d are in use, a recovery may need %d more", used, setting, limit, need),
+			Code: code, Detail: fmt.Sprintf("%d of %s = %d are in use, and a recovery may need %d more", used, setting, limit, need),
 			Remedy: fmt.Sprintf("ALTER SYSTEM SET %s = '%d' (a restart is needed to change it)", setting, used+need),
 		})
 	}
@@ -157,9 +158,10 @@ func skippedFinding(c catalog, n topology.NodeState, s Subscription) topology.Fi
 		}
 	}
 	return topology.Finding{
-		Code:   "transaction_skipped",
-		Detail: fmt.Sprintf("subscription %q has skipped a transaction, or is about to (ALTER SUBSCRIPTION ... SKIP): what it wrote is missing here, and counts as applied", s.Name),
-		Remedy: "healer verify --repair --dry-run shows it, and brings it back without --dry-run; then, as a superuser: " + forget,
+		Code: "transaction_skipped",
+		Detail: fmt.Sprintf("subscription %q has skipped a transaction, or is about to (ALTER SUBSCRIPTION ... SKIP): the transaction counts as applied, "+
+			"but its changes are missing on this node", s.Name),
+		Remedy: "healer verify --repair --dry-run shows the missing changes, and restores them without --dry-run; then, as a superuser: " + forget,
 	}
 }
 
@@ -170,12 +172,12 @@ func disabledFindings(d Dialect, s Subscription, n topology.NodeState) []topolog
 	}
 	var out []topology.Finding
 	if !s.Enabled {
-		why := "is disabled, and not by Healer"
+		why := "is disabled, but not by Healer"
 		if s.DisableOnError && s.Failures > 0 {
 			why = fmt.Sprintf("is disabled: PostgreSQL does that at the first error (disable_on_error), and its apply worker has failed %d times; see the server's log", s.Failures)
 		}
 		if s.Halted {
-			why = "is disabled: " + d.Extension() + " did that at an error, see its log; a recovery enables it again"
+			why = "is disabled: " + d.Extension() + " disabled it after an error, see the server's log; a recovery enables it again"
 		}
 		out = append(out, topology.Finding{
 			Code: "subscription_disabled", Detail: fmt.Sprintf("subscription %q %s", s.Name, why),
@@ -185,7 +187,7 @@ func disabledFindings(d Dialect, s Subscription, n topology.NodeState) []topolog
 	if s.DisableOnError {
 		out = append(out, topology.Finding{
 			Code:   "disable_on_error",
-			Detail: fmt.Sprintf("PostgreSQL disables subscription %q at the first error, also when its provider restarts or the network breaks off", s.Name),
+			Detail: fmt.Sprintf("PostgreSQL disables subscription %q at the first error (disable_on_error), even if its publisher only restarts or the network fails", s.Name),
 			Remedy: "ALTER SUBSCRIPTION " + postgres.Ident(s.Name) + " SET (disable_on_error = false)",
 		})
 	}

@@ -28,15 +28,16 @@ type Halted struct {
 // Error implements error.
 func (h *Halted) Error() string {
 	if h.Engine != "" {
-		return fmt.Sprintf("%s has disabled subscription %q at an error", h.Engine, h.Subscription)
+		return fmt.Sprintf("%s has disabled subscription %q after an error", h.Engine, h.Subscription)
 	}
-	return fmt.Sprintf("PostgreSQL has disabled subscription %q at an error (disable_on_error)", h.Subscription)
+	return fmt.Sprintf("PostgreSQL has disabled subscription %q after an error (disable_on_error)", h.Subscription)
 }
 
 func (h *Halted) fault(d Dialect) *topology.Fault {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: CodeHalted, Node: h.Node, Err: h,
-		Hint: "fix the error in the log of the server of " + h.Node + " (a plain DELETE of a row in the way would reach all nodes), then there: " + d.Enable(h.Subscription),
+		Hint: "fix the error shown in the server log of " + h.Node + " (a plain DELETE of a conflicting row would replicate to all nodes), then run there: " +
+			d.Enable(h.Subscription),
 	}
 }
 

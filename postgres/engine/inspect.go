@@ -82,7 +82,7 @@ func (e *Engine) findDiscarded(ctx context.Context, obs topology.Observation, or
 		if at := fromMicros(micros); err == nil && at.After(since) {
 			n.Findings = append(slices.Clone(n.Findings), topology.Finding{
 				Code: "transactions_discarded", Blocking: true,
-				Detail: fmt.Sprintf("subscription %q has discarded a transaction of %s committed at %s: it has less than its progress says", sub.Name, origin, at),
+				Detail: fmt.Sprintf("subscription %q has discarded a transaction of %s committed at %s: the node lacks changes that its replication origin counts as applied", sub.Name, origin, at),
 				Remedy: "on " + n.Name + ": " + t.resolve(sub.Name) + "healer verify --repair --dry-run once " + origin + " is back, because the survivors lack the discarded transactions",
 			})
 		}

@@ -57,7 +57,7 @@ func (e *Engine) Published(ctx context.Context, node string, publications []stri
 		return nil, err
 	}
 	if !t.Decodable() {
-		return nil, Unsupported(t.Name(), "join a node again", "join it by hand, as the engine's own documentation has it")
+		return nil, Unsupported(t.Name(), "be used with Healer to add, readmit or rebuild a node", "add the node by hand, as the documentation of "+t.Name()+" describes")
 	}
 	var there []string
 	const sql = `SELECT coalesce(jsonb_agg(pubname), '[]') FROM pg_publication WHERE pubname = ANY ($1)`
@@ -150,7 +150,7 @@ func (e *Engine) named(ctx context.Context, s *postgres.Server, name string) (Su
 	}
 	at := slices.IndexFunc(subs, func(sub Subscription) bool { return sub.Name == name })
 	if at < 0 {
-		return Subscription{}, topology.Faultf(topology.Transient, "no_subscription", "%s: subscription %q was dropped since it was created", s.Name(), name)
+		return Subscription{}, topology.Faultf(topology.Transient, "no_subscription", "%s: subscription %q was dropped just after it was created", s.Name(), name)
 	}
 	return subs[at], nil
 }

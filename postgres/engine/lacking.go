@@ -56,9 +56,9 @@ func (e *Engine) SchemaCause(ctx context.Context, node, provider string) (topolo
 		// Without this, the worker would continue and silently skip the table's rows.
 		sql = append(sql, "ALTER SUBSCRIPTION "+postgres.Ident(l.sub.Name)+" REFRESH PUBLICATION WITH (copy_data = false)")
 	}
-	remedy := "finish the migration there or, if nothing was renamed, run on " + node + ": " + strings.Join(sql, "; ")
+	remedy := "finish the migration on " + node + " or, if nothing was renamed, run there: " + strings.Join(sql, "; ")
 	if !known {
-		remedy = "finish the migration on " + node + ": the catalogs of " + provider + " do not show which value the older rows have got"
+		remedy = "finish the migration on " + node + " yourself: the catalogs of " + provider + " do not show which value the new column got in existing rows"
 	}
 	return topology.Cause{Kind: topology.CauseSchema, Table: lacks[0].String(), Detail: node + " has no " + strings.Join(what, " and no "), Remedy: remedy}, true
 }

@@ -139,7 +139,7 @@ func readNodes[T any](ctx context.Context, log *slog.Logger, names []string, rea
 		wg.Go(func() {
 			r, err := read(ctx, name)
 			if err != nil {
-				log.Debug("node is not read", "node", name, "error", err)
+				log.Debug("cannot read the node", "node", name, "error", err)
 				return
 			}
 			mu.Lock()

@@ -44,7 +44,7 @@ func (e *Engine) ObserveAll(ctx context.Context, lost ...string) topology.Observ
 	var wg sync.WaitGroup
 	for i, name := range e.names {
 		if slices.Contains(lost, name) {
-			o.Nodes[i] = topology.NodeState{Name: name, Problem: "judged lost: not asked"}
+			o.Nodes[i] = topology.NodeState{Name: name, Problem: "not contacted, because it was declared lost"}
 			continue
 		}
 		wg.Go(func() { o.Nodes[i] = e.Observe(ctx, name) })
@@ -110,7 +110,7 @@ func (e *Engine) LogEnd(ctx context.Context, n topology.NodeState) (topology.LSN
 	}
 	err = s.JSON(ctx, &now, `SELECT jsonb_build_object('started_at', `+startedAtSQL+`, 'flushed', pg_current_wal_flush_lsn())`)
 	if err == nil && now.StartedAt != n.Identity.StartedAt {
-		err = fmt.Errorf("%s: the server was restarted while it was read", n.Name)
+		err = fmt.Errorf("%s: the server restarted while Healer was reading its state", n.Name)
 	}
 	return now.Flushed, err
 }
@@ -274,7 +274,7 @@ func (t nodeDialect) unsupported(b base) *topology.Finding {
 	case b.Version < oldest:
 		return &topology.Finding{
 			Code: "version", Blocking: true,
-			Detail: fmt.Sprintf("PostgreSQL %d: %s %d", b.Version/10000, why, oldest/10000),
+			Detail: fmt.Sprintf("PostgreSQL %d is too old: %s PostgreSQL %d", b.Version/10000, why, oldest/10000),
 			Remedy: fmt.Sprintf("upgrade to PostgreSQL %d or newer", oldest/10000),
 		}
 	case t.Extension() != "" && !b.has(t.Extension()):
@@ -282,7 +282,7 @@ func (t nodeDialect) unsupported(b base) *topology.Finding {
 	case t.Extension() != "" && !b.Super:
 		return &topology.Finding{
 			Code: "engine_unread", Blocking: true,
-			Detail: fmt.Sprintf("role %s is no superuser, which %s requires", b.Role, t.Name()),
+			Detail: fmt.Sprintf("role %s is not a superuser, which %s requires", b.Role, t.Name()),
 			Remedy: "ALTER ROLE " + postgres.Ident(b.Role) + " SUPERUSER",
 		}
 	}

@@ -35,7 +35,7 @@ func (t *openTransaction) findings() []topology.Finding {
 	}
 	return []topology.Finding{{
 		Code: "long_transaction",
-		Detail: fmt.Sprintf("%s (role %s, database %s) has been open since %s: no replication slot can be made until it ends, so healing may have to wait",
+		Detail: fmt.Sprintf("%s (role %s, database %s) has been open since %s: no replication slot can be created until it ends, so healing may have to wait",
 			who, t.Role, t.Database, fromMicros(t.Since).UTC().Format(time.DateTime+"Z")),
 		Remedy: "let it finish or, to roll it back: " + end,
 	}}

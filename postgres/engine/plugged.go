@@ -122,7 +122,7 @@ func (t nodeDialect) survey(ctx context.Context, s *postgres.Server) []topology.
 		out = append(out, t.unknownCatalogs(ctx, s, err))
 	default:
 		out = append(out, topology.Finding{
-			Code: "survey", Blocking: true, Detail: fmt.Sprintf("whether %s can take part is unknown: %v", p.Name(), err),
+			Code: "survey", Blocking: true, Detail: fmt.Sprintf("cannot check whether %s is set up as Healer needs: %v", p.Name(), err),
 			Remedy: "let Healer's role read the extension's schema",
 		})
 	}
@@ -187,8 +187,8 @@ func (e *Engine) sets(ctx context.Context, source, target, lost string) ([]strin
 	if len(out) > 0 {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "no_publication", Node: source,
-			Hint: "add the table to the same replication set on every node; what was written before that cannot be decoded",
-			Err:  fmt.Errorf("none of the sets %q of %s has table %v, which %s receives from %s", from.Publications, source, out[0].TableName, target, lost),
+			Hint: "add the table to the same replication set on every node; changes written before that cannot be decoded",
+			Err:  fmt.Errorf("none of the replication sets %q on %s has table %v, which %s receives from %s", from.Publications, source, out[0].TableName, target, lost),
 		}
 	}
 	return from.Publications, nil

@@ -35,7 +35,8 @@ func (e *Engine) pooler(ctx context.Context, s *postgres.Server, startedAt int64
 func poolerFinding(s *postgres.Server) topology.Finding {
 	return topology.Finding{
 		Code: "pooler", Blocking: true,
-		Detail: "a connection pooler answers at " + s.Endpoint().String() + ", not the server: it outlives the server, and has no replication and no locks of a session",
-		Remedy: "name the server's own port in the node's dsn",
+		Detail: "a connection pooler answers at " + s.Endpoint().String() + " instead of the server: it hides server failures, " +
+			"and supports neither replication connections nor session-level locks",
+		Remedy: "use the server's own port in the node's dsn",
 	}
 }

@@ -270,7 +270,7 @@ func (p *providers) match(nodes []links.Node, keys map[links.End]string) {
 			continue
 		}
 		if was.Provider != "" && was.Provider != now.Provider {
-			p.log.Warn("subscription reads from another node than assumed", "node", end.Node,
+			p.log.Warn("subscription reads from a different node than Healer had assumed", "node", end.Node,
 				"subscription", k, "assumed", was.Provider, "found", now.Provider)
 		}
 		p.known[k] = now

@@ -59,7 +59,7 @@ func (e *Engine) Publications(ctx context.Context, source, target, lost string) 
 	}
 	return nil, &topology.Fault{
 		Class: topology.Permanent, Code: "no_publication", Node: source,
-		Hint: "the keeper makes publication " + pubAll + "; WAL older than it cannot be decoded",
+		Hint: "the node's agent creates publication " + pubAll + "; WAL written before that cannot be decoded",
 		Err:  fmt.Errorf("no publication of %s covers table %v, which %s receives from %s", source, uncovered[0], target, lost),
 	}
 }

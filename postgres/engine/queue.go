@@ -23,7 +23,7 @@ func names(text string) ([]string, error) {
 	inner, ok := strings.CutPrefix(text, "{")
 	inner, ok2 := strings.CutSuffix(inner, "}")
 	if !ok || !ok2 {
-		return nil, fmt.Errorf("%q is no array", text)
+		return nil, fmt.Errorf("%q is not an array", text)
 	}
 	var out []string
 	var b strings.Builder
@@ -59,7 +59,7 @@ func SetSequence(message string) Command {
 		Last   string `json:"last_value"`
 	}
 	if err := json.Unmarshal([]byte(message), &m); err != nil || m.Name == "" {
-		return Command{Stop: "it sets a sequence, and cannot be read: " + message, By: "set the sequence with setval"}
+		return Command{Stop: "it sets a sequence, but cannot be parsed: " + message, By: "set the sequence with setval"}
 	}
 	name := postgres.Ident(m.Schema) + "." + postgres.Ident(m.Name)
 	return Command{SQL: "SELECT setval(" + postgres.Literal(name) + ", greatest((SELECT last_value FROM " + name + "), " +
@@ -78,5 +78,5 @@ func StatementOf(message string) string {
 // UnknownMessage returns the Command for a queue message of an unknown type: stop, and ask the operator to do what the message
 // says.
 func UnknownMessage(kind, message string) Command {
-	return Command{Stop: fmt.Sprintf("it is a message of unknown type %q: %s", kind, message), By: "do what it asks for"}
+	return Command{Stop: fmt.Sprintf("it is a message of unknown type %q: %s", kind, message), By: "carry out the message by hand"}
 }

@@ -35,7 +35,7 @@ func (e *Engine) MoveRelay(ctx context.Context, node string, sub topology.Subscr
 }
 
 func takeoverChanged(node string, sub topology.Subscription) error {
-	return topology.Faultf(topology.Conflict, "link_changed", "%s: another plan has taken over subscription %q", node, sub.Name)
+	return topology.Faultf(topology.Conflict, "link_changed", "%s: another Healer operation has taken over subscription %q", node, sub.Name)
 }
 
 // endRelayForFence ends a relay, within the transaction that disables its subscription because the provider is lost. Transactions
@@ -48,7 +48,7 @@ func endRelayForFence(ctx context.Context, tx postgres.Tx, s *postgres.Server, s
 		return err
 	}
 	if !idle {
-		return topology.Faultf(topology.Transient, "lock_held", "%s: a round of the relay of %s has not ended yet", s.Name(), m.Provider)
+		return topology.Faultf(topology.Transient, "lock_held", "%s: Healer is still applying a batch of changes from %s that it relays through another node", s.Name(), m.Provider)
 	}
 	to, err := topology.ParseLSN(progress)
 	if err != nil || to <= m.From {
@@ -89,9 +89,9 @@ func (e *Engine) WhyNoRelay(ctx context.Context, provider, node, via string) (st
 		case err != nil:
 			return "", err
 		case twoPhase:
-			return fmt.Sprintf("subscription %s of %s has two_phase on", sub.Name, name), nil
+			return fmt.Sprintf("subscription %s on %s has two_phase enabled", sub.Name, name), nil
 		case sub.Unready > 0:
-			return fmt.Sprintf("subscription %s of %s is still copying tables", sub.Name, name), nil
+			return fmt.Sprintf("subscription %s on %s is still copying tables", sub.Name, name), nil
 		}
 		tables[i], err = e.Tables(ctx, name, topology.Subscription{ID: sub.ID})
 		if err != nil {

@@ -52,7 +52,7 @@ func (e *Engine) ownPublications(ctx context.Context, s *postgres.Server, sets [
 	}
 	if out := missing(ours, need, anyShape); len(out) > 0 {
 		return nil, &topology.Fault{
-			Class: topology.Transient, Code: "no_publication", Node: s.Name(), Hint: "nothing to do: the agent of " + s.Name() + " adds it",
+			Class: topology.Transient, Code: "no_publication", Node: s.Name(), Hint: "no action is needed: the agent of " + s.Name() + " adds the table",
 			Err: fmt.Errorf("publication %s does not have table %v yet", pubAll, out[0]),
 		}
 	}
@@ -75,8 +75,8 @@ func (e *Engine) Decoded(ctx context.Context, node string, read []string) (publi
 	publications = lines.names()
 	if err == nil && (t.plugged() != nil || len(publications) == 0) {
 		err = &topology.Fault{
-			Class: topology.Permanent, Code: "log_unread", Node: node, Hint: "run its agent, which makes the publication " + pubAll,
-			Err: errors.New("no publication of it can be decoded"),
+			Class: topology.Permanent, Code: "log_unread", Node: node, Hint: "start the node's agent, which creates publication " + pubAll,
+			Err: errors.New("the node has no publication with which Healer can decode its WAL"),
 		}
 	}
 	return publications, lines.replicas(), err

@@ -24,8 +24,8 @@ func (e *Engine) sameSets(ctx context.Context, source, target, lost string) erro
 		if !slices.Contains(own.Publications, set) {
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "sets_differ", Node: source,
-				Hint: "subscribe all nodes to the same sets; " + target + " needs a rebuild",
-				Err:  fmt.Errorf("%s receives the set %q from %s, and %s does not", target, set, lost, source),
+				Hint: "subscribe all nodes to the same replication sets; " + target + " needs a rebuild",
+				Err:  fmt.Errorf("%s receives replication set %q from %s, but %s does not", target, set, lost, source),
 			}
 		}
 	}

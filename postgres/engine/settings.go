@@ -145,7 +145,7 @@ func (r role) missing(database string, l Link) (out []string) {
 	switch {
 	case r.Sets:
 	case r.Mighty:
-		out = append(out, "give the subscriptions on all nodes to a role that leads to no superuser: ALTER SUBSCRIPTION ... OWNER TO "+me)
+		out = append(out, "on all nodes, give the subscriptions to a role that cannot SET ROLE to a superuser: ALTER SUBSCRIPTION ... OWNER TO "+me)
 	default:
 		out = append(out, "GRANT "+owner+" TO "+me+" WITH SET TRUE")
 	}
@@ -189,7 +189,7 @@ func (e *Engine) applies(ctx context.Context, s *postgres.Server, subscription, 
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "apply_denied", Node: s.Name(), Hint: "on " + s.Name() + ": " + fix,
-		Err: fmt.Errorf("subscription %q belongs to role %q, which may not apply changes of %s (%d tables in all)", subscription, owner, denied[0].TableName, len(denied)),
+		Err: fmt.Errorf("subscription %q belongs to role %q, which may not apply changes to table %s (%d tables in all)", subscription, owner, denied[0].TableName, len(denied)),
 	}
 }
 

@@ -19,11 +19,11 @@ type Storage struct {
 func (s Storage) Since(was Storage) string {
 	switch {
 	case !subset(was.Files, s.Files):
-		return "it or a partition of it was rewritten, truncated or removed"
+		return "the table or one of its partitions was rewritten, truncated or removed"
 	case !subset(s.Attached, was.Attached):
-		return "a partition was attached to it"
+		return "a partition was attached to the table"
 	case !subset(s.Filled, was.Filled):
-		return "a column with a default was added to it"
+		return "a column with a default was added to the table"
 	}
 	return ""
 }

@@ -54,8 +54,8 @@ func takeOverTx(ctx context.Context, tx postgres.Tx, s *postgres.Server, t nodeD
 		err = noSubscription(s, sub)
 	case len(now.fences) > 0:
 		err = &topology.Fault{
-			Class: topology.Conflict, Code: "fenced_otherwise", Node: s.Name(), Hint: "let the recovery end first",
-			Err: fmt.Errorf("subscription %q is fenced off from %s", now.name, sub.Provider),
+			Class: topology.Conflict, Code: "fenced_otherwise", Node: s.Name(), Hint: "wait for the recovery to finish",
+			Err: fmt.Errorf("subscription %q is disabled, because %s is fenced off", now.name, sub.Provider),
 		}
 	case marked && m.Via != as.Via:
 		err = takeoverChanged(s.Name(), sub)
@@ -166,8 +166,8 @@ func (e *Engine) Replayable(ctx context.Context, node string, sub topology.Subsc
 	if why != "" {
 		return nil, &topology.Fault{
 			Code: "apply_fails", Node: node,
-			Hint: "remove the row in the way on " + node + " alone, because a plain DELETE would reach all nodes: docs/troubleshooting.md#changing-a-row-on-one-node",
-			Err:  fmt.Errorf("no duplicate is settled for subscription %q, because %s", sub.Name, why),
+			Hint: "delete the conflicting row on " + node + " alone, because a plain DELETE would reach all nodes: docs/troubleshooting.md#changing-a-row-on-one-node",
+			Err:  fmt.Errorf("Healer cannot resolve duplicates for subscription %q, because %s", sub.Name, why),
 		}
 	}
 	return e.Tables(ctx, node, sub)

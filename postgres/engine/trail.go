@@ -94,19 +94,19 @@ func historyCapacityFindings(b base, c catalog, n topology.NodeState, peers int)
 		if limit, err := strconv.Atoi(b.Settings[setting]); err == nil && limit < need {
 			out = append(out, topology.Finding{
 				Code:   topology.FindingHistoryRoom,
-				Detail: fmt.Sprintf("%s is %d, so %s, and repairs may leave rows undecided", setting, limit, otherwise),
+				Detail: fmt.Sprintf("%s is %d, so %s, and repairs may be unable to tell which version of a row is right", setting, limit, otherwise),
 				Remedy: fmt.Sprintf("ALTER SYSTEM SET %s = '%d' (a restart is needed to change it)", setting, need),
 			})
 		}
 	}
-	want("max_replication_slots", c.SlotsLasting+slotsWithHistory(n.Slots, peers), "no history slot is kept")
+	want("max_replication_slots", c.SlotsLasting+slotsWithHistory(n.Slots, peers), "there is no room for the history slot that retains recent WAL")
 	senders := c.SendersUsed + peers + c.Neighbours + 1
 	for _, s := range n.Slots {
 		if s.Kind == topology.SlotClone && s.Active {
 			senders--
 		}
 	}
-	want("max_wal_senders", senders, "the history may not be readable during a recovery")
+	want("max_wal_senders", senders, "no walsender may be free to read recent WAL during a recovery")
 	return out
 }
 

@@ -232,14 +232,14 @@ func (Dialect) Findings(s engine.Subscription, known bool) []topology.Finding {
 	if !s.Owned {
 		out = append(out, topology.Finding{
 			Code: "subscription_owner", Blocking: true,
-			Detail: fmt.Sprintf("Healer's role is no member of the owner of subscription %q and cannot fence it", s.Name),
-			Remedy: "ALTER SUBSCRIPTION " + name + " OWNER TO ..., or GRANT its owner to Healer's role",
+			Detail: fmt.Sprintf("Healer's role is not a member of the role that owns subscription %q, so it cannot disable the subscription when a node fails", s.Name),
+			Remedy: "ALTER SUBSCRIPTION " + name + " OWNER TO ..., or GRANT the owning role to Healer's role",
 		})
 	}
 	if known && s.Forwards != "none" {
 		out = append(out, topology.Finding{
 			Code: "subscription_origin", Blocking: true,
-			Detail: fmt.Sprintf("subscription %q also receives what its provider applied: changes loop", s.Name),
+			Detail: fmt.Sprintf("subscription %q has origin = any: it also receives changes that its publisher applied from other nodes, so changes loop", s.Name),
 			Remedy: "ALTER SUBSCRIPTION " + name + " SET (origin = none)",
 		})
 	}

@@ -174,7 +174,7 @@ func TestFindingsOfDisabledSubscriptions(t *testing.T) {
 		})
 	}
 	within(t, "both are named, each for its reason", func() bool {
-		return len(named(byHand.Name+`" is disabled, and not by Healer`)) == 1 && len(named(byError.Name+`" is disabled: PostgreSQL`)) == 1
+		return len(named(byHand.Name+`" is disabled, but not by Healer`)) == 1 && len(named(byError.Name+`" is disabled: PostgreSQL`)) == 1
 	})
 	exec(t, n1, "ALTER TABLE kv DROP CONSTRAINT kv_k_check")
 	for _, f := range named("") {

@@ -194,8 +194,8 @@ func (Dialect) Drop(name string) string {
 // Create is not supported: pglogical has no subscription without a slot, and none that is
 // created disabled.
 func (d Dialect) Create(l engine.Link) (string, error) {
-	return "", engine.Unsupported(Name, fmt.Sprintf("make subscription %q without a copy of the tables", l.Name),
-		"make it by hand with pglogical.create_subscription(..., forward_origins := '{}')")
+	return "", engine.Unsupported(Name, fmt.Sprintf("create subscription %q disabled and without a slot, as Healer needs", l.Name),
+		"create the subscription by hand with pglogical.create_subscription(..., forward_origins := '{}')")
 }
 
 // Findings are forwarded origins, which make changes loop.
@@ -204,7 +204,7 @@ func (Dialect) Findings(s engine.Subscription, known bool) []topology.Finding {
 	if known && s.Forwards != "" {
 		out = append(out, topology.Finding{
 			Code: "subscription_origin", Blocking: true,
-			Detail: fmt.Sprintf("subscription %q has forward_origins {%s}: it also receives what its provider applied, and changes loop", s.Name, s.Forwards),
+			Detail: fmt.Sprintf("subscription %q has forward_origins {%s}: it also receives changes that its provider applied from other nodes, so changes loop", s.Name, s.Forwards),
 			Remedy: "UPDATE pglogical.subscription SET sub_forward_origins = NULL WHERE sub_name = " + postgres.Literal(s.Name) +
 				"; SELECT pglogical.alter_subscription_disable(" + postgres.Literal(s.Name) + "); SELECT pglogical.alter_subscription_enable(" + postgres.Literal(s.Name) + ")",
 		})

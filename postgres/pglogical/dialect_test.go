@@ -28,12 +28,12 @@ func TestCommandsOfTheQueue(t *testing.T) {
 		"a truncate is in the log":    {"T", "{default}", `{"schema_name": "public", "table_name": "t"}`, "", ""},
 		"a sequence is set forward":   {"S", "{default}", `{"schema_name": "a'b", "sequence_name": "s", "last_value": "42"}`, `greatest((SELECT last_value FROM "a'b"."s"), '42'::bigint)`, ""},
 		"DDL is a person's":           {"Q", "{ddl_sql}", `"ALTER TABLE t ADD c int"`, "", "ALTER TABLE t ADD c int"},
-		"so is a copy of a table":     {"A", "{default}", `{"schema_name": "public", "table_name": "t"}`, "", "copies a table again"},
+		"so is a copy of a table":     {"A", "{default}", `{"schema_name": "public", "table_name": "t"}`, "", "resynchronizes a table"},
 		"and what nobody knows":       {"Z", "{default}", `{}`, "", "unknown type"},
 		"what is for others is not":   {"Q", `{other,"with, a comma"}`, `"DROP TABLE t"`, "", ""},
 		"a set may have an odd name":  {"Q", `{"o\"dd",default}`, `"SELECT 1"`, "", "SELECT 1"},
 		"what is for none is for all": {"Q", "{}", `"SELECT 1"`, "", "SELECT 1"},
-		"what cannot be read stops":   {"S", "{default}", `nonsense`, "", "cannot be read"},
+		"what cannot be read stops":   {"S", "{default}", `nonsense`, "", "cannot be parsed"},
 	} {
 		c := Dialect{}.Command(map[string]string{"message_type": tc.kind, "replication_sets": tc.to, "message": tc.message, "role": "joe"}, sets)
 		if !strings.Contains(c.SQL, tc.sql) || (tc.sql == "") != (c.SQL == "") || !strings.Contains(c.Stop, tc.stop) || (tc.stop == "") != (c.Stop == "") || (c.Stop != "") != (c.By != "") {

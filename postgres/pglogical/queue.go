@@ -30,12 +30,12 @@ func (Dialect) Command(row map[string]string, sets []string) engine.Command {
 	case queuedSQL:
 		return engine.Command{
 			Stop: fmt.Sprintf("it runs, as role %s: %s", row["role"], engine.StatementOf(row["message"])),
-			By:   "run that there, without its row changes: the recovery has those",
+			By:   "run that statement without its row changes, which the recovery replays",
 		}
 	case queuedTableSync:
 		return engine.Command{
-			Stop: "it copies a table again: " + row["message"],
-			By:   "copy the table from another survivor, and remove it from and add it to the subscription",
+			Stop: "it resynchronizes a table: " + row["message"],
+			By:   "copy the table from another surviving node, then remove it from the subscription and add it again",
 		}
 	default:
 		return engine.UnknownMessage(kind, row["message"])

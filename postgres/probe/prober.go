@@ -162,7 +162,7 @@ func (s *probing) identify(ctx context.Context) (id topology.Identity, pid uint3
 		return id, 0, err
 	}
 	if len(row) != 4 {
-		return id, 0, fmt.Errorf("the server's identity has %d columns: want 4", len(row))
+		return id, 0, fmt.Errorf("the query for the server's identity returned %d columns, expected 4", len(row))
 	}
 	text := string(bytes.Join(row, []byte(" ")))
 	if _, err := fmt.Sscan(text, &id.SystemID, &id.Timeline, &id.StartedAt, &pid); err != nil {
@@ -198,7 +198,7 @@ func (s *probing) Ping(ctx context.Context) error {
 	}
 	id, _, err := s.identify(ctx)
 	if err == nil && id != s.id {
-		err = fmt.Errorf("another server answers, or this one was restarted: %w", io.EOF)
+		err = fmt.Errorf("the server was restarted, or a different server now answers: %w", io.EOF)
 	}
 	if err != nil {
 		return s.of.classify(err)

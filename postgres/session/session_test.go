@@ -165,9 +165,9 @@ func TestFiles(t *testing.T) {
 		t.Errorf("the service leads to %s/%s", cfg.Host, cfg.Database)
 	}
 	for dsn, want := range map[string]string{
-		"service=none":                              "not in the service file",
+		"service=none":                              "not defined in the service file",
 		"service=mesh servicefile=/no/s3cret":       "service file cannot be read: no such file",
-		"host=h dbname=a sslrootcert=/no/s3cret":    "file of sslrootcert cannot be read",
+		"host=h dbname=a sslrootcert=/no/s3cret":    "file given as sslrootcert cannot be read",
 		"host=h sslmode=require sslcert=/no/s3cret": "sslkey",
 	} {
 		p, err := conninfo.Parse(dsn)

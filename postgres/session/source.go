@@ -103,7 +103,7 @@ func Resolve(p conninfo.Params) (conninfo.Params, error) {
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("its service file cannot be read: %w", reason(err))
+		return nil, fmt.Errorf("the service file cannot be read: %w", reason(err))
 	}
 	return p.Without("service", "servicefile").FromService(name, string(text))
 }
@@ -192,7 +192,7 @@ func refusal(p conninfo.Params, err error) error {
 	if errors.As(err, &path) {
 		for _, w := range p {
 			if w.Value == path.Path {
-				return fmt.Errorf("the file of %s cannot be read: %w", w.Key, path.Err)
+				return fmt.Errorf("the file given as %s cannot be read: %w", w.Key, path.Err)
 			}
 		}
 		return path // a file that the string does not name
@@ -200,7 +200,7 @@ func refusal(p conninfo.Params, err error) error {
 	if inner := errors.Unwrap(err); inner != nil {
 		return inner
 	}
-	return errors.New("a variable PG... of the environment has a value that libpq refuses")
+	return errors.New("a PG* environment variable has a value that libpq rejects")
 }
 
 // Options are the settings in which sessions differ.
@@ -252,7 +252,7 @@ func (s *Source) Config(ctx context.Context, o Options) *pgconn.Config {
 
 // ErrOtherRole says that a server answers which is not what target_session_attrs asks for, such as a
 // standby in place of a primary.
-var ErrOtherRole = errors.New("the server is not what target_session_attrs asks for")
+var ErrOtherRole = errors.New("the server does not match target_session_attrs")
 
 // otherRole marks the error of a server that is not to be used. One that is only not preferred is used
 // if there is no other.

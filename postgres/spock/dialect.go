@@ -285,7 +285,7 @@ func (Dialect) Remake(name string) string {
 // Create is not supported: Spock chooses the slot's name itself (gen_slot_name in
 // src/spock_functions.c).
 func (Dialect) Create(l engine.Link) (string, error) {
-	return "", engine.Unsupported(Name, fmt.Sprintf("make subscription %q with a slot of another's name", l.Name),
+	return "", engine.Unsupported(Name, fmt.Sprintf("create subscription %q with a slot name that Healer chooses", l.Name),
 		"add the node as described by Spock: samples/Z0DAN/zodan.sql")
 }
 
@@ -296,23 +296,23 @@ func (Dialect) Findings(s engine.Subscription, known bool) []topology.Finding {
 	if !s.Owned {
 		out = append(out, topology.Finding{
 			Code: "subscription_owner", Blocking: true,
-			Detail: fmt.Sprintf("Healer's role may not call spock.sub_disable and sub_enable and cannot fence %q", s.Name),
+			Detail: fmt.Sprintf("Healer's role may not call spock.sub_disable and sub_enable, so it cannot disable subscription %q when a node fails", s.Name),
 			Remedy: "GRANT USAGE ON SCHEMA spock TO Healer's role; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA spock TO it",
 		})
 	}
 	if known && s.Forwards != "" {
 		out = append(out, topology.Finding{
 			Code: "subscription_origin", Blocking: true,
-			Detail: fmt.Sprintf("subscription %q has forward_origins {%s}: it also receives what its provider applied, and changes loop", s.Name, s.Forwards),
-			Remedy: "SELECT spock.sub_drop and sub_create it again with forward_origins := '{}'; Spock 6: SELECT spock.sub_alter_options(" +
+			Detail: fmt.Sprintf("subscription %q has forward_origins {%s}: it also receives changes that its provider applied from other nodes, so changes loop", s.Name, s.Forwards),
+			Remedy: "drop the subscription with spock.sub_drop and create it again with forward_origins := '{}'; or, with Spock 6: SELECT spock.sub_alter_options(" +
 				postgres.Literal(s.Name) + `, '{"forward_origins": []}')`,
 		})
 	}
 	if known && grouped(s.Slot) {
 		out = append(out, topology.Finding{
 			Code: "slot_group", Blocking: true,
-			Detail: fmt.Sprintf("slot %s of subscription %q is in a slot group, whose members share the transactions: no progress shows what is applied", s.Slot, s.Name),
-			Remedy: "subscribe once to the provider, by a subscription whose name does not end in _ and a digit",
+			Detail: fmt.Sprintf("slot %s of subscription %q is in a slot group, whose members share the transactions, so Healer cannot tell which ones were applied", s.Slot, s.Name),
+			Remedy: "use a single subscription to the provider, with a name that does not end in _ and a digit",
 		})
 	}
 	return out

@@ -51,7 +51,7 @@ func (Dialect) Reading() string {
 func read(answer []byte) (reading, map[uint16]string, error) {
 	var r reading
 	if err := json.Unmarshal(answer, &r); err != nil {
-		return r, nil, fmt.Errorf("information of Spock about the node: %w", err)
+		return r, nil, fmt.Errorf("read Spock's information about the node: %w", err)
 	}
 	names := map[uint16]string{}
 	for _, o := range r.Origins {
@@ -70,12 +70,12 @@ func ambiguous(r reading, o id, other string) error {
 	case o.ID == r.Self:
 		other = "the node itself"
 	case other == "":
-		other = "an id of more than 16 bits"
+		other = "an ID of more than 16 bits"
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "origin_ambiguous", Node: r.Node,
-		Err:  fmt.Errorf("id %d in its commits stands for replication origin %q and for %q", o.ID, o.Name, other),
-		Hint: "drop the replication origin with that number, or give the node another name: its id is a hash of the name",
+		Err:  fmt.Errorf("origin ID %d in this node's commits is ambiguous: it stands both for replication origin %q and for %q", o.ID, o.Name, other),
+		Hint: "drop the replication origin with that ID, or rename the node: its ID is a hash of its name",
 	}
 }
 

@@ -51,15 +51,15 @@ func (Dialect) Command(row map[string]string, sets []string) engine.Command {
 		sql := engine.StatementOf(row["message"])
 		return engine.Command{
 			Stop: fmt.Sprintf("it runs, as role %s: %s", row["role"], sql),
-			By:   "run that there with spock.enable_ddl_replication off, without its row changes: the recovery has those",
+			By:   "run that statement with spock.enable_ddl_replication off and without its row changes, which the recovery replays",
 			Paste: "SET spock.enable_ddl_replication = off; SET ROLE " + postgres.Ident(row["role"]) + "; " +
 				strings.TrimRight(sql, "; \n\t") + "; RESET ROLE",
 			Defines: defines(sql),
 		}
 	case queuedTableSync:
 		return engine.Command{
-			Stop: "it copies a table again: " + row["message"],
-			By:   "copy the table from another survivor",
+			Stop: "it resynchronizes a table: " + row["message"],
+			By:   "copy the table from another surviving node",
 		}
 	default:
 		return engine.UnknownMessage(kind, row["message"])

@@ -53,7 +53,7 @@ func (Dialect) Survey() string {
 func (Dialect) Surveyed(raw []byte) ([]topology.Finding, error) {
 	var a answer
 	if err := json.Unmarshal(raw, &a); err != nil {
-		return nil, fmt.Errorf("information of Spock about the node: %w", err)
+		return nil, fmt.Errorf("read Spock's information about the node: %w", err)
 	}
 	var out []topology.Finding
 	add := func(wrong, blocking bool, code, remedy, format string, args ...any) {
@@ -62,25 +62,25 @@ func (Dialect) Surveyed(raw []byte) ([]topology.Finding, error) {
 		}
 	}
 	add(a.Version < 50000 || a.Version >= 70000, true, "spock_version", "use a version of Healer that supports it",
-		"Spock %s is not supported: 5 and 6 are", a.Release)
+		"Spock %s is not supported: Healer supports Spock 5 and 6", a.Release)
 	add(a.Libraries != nil && !listed(*a.Libraries, wire.Plugin), true, "output_plugin_libraries",
 		fmt.Sprintf("ALTER SYSTEM SET output_plugin_libraries = 'pgoutput, test_decoding, %s'", wire.Plugin),
-		"output_plugin_libraries does not name %s: no slot of it can be made or read", wire.Plugin)
+		"output_plugin_libraries does not list %s: no replication slot with that plugin can be created or read", wire.Plugin)
 	if _, _, err := read(raw); err != nil {
 		add(true, true, "origin_ambiguous", "drop that replication origin, or give the node another name", "%v", err)
 	}
 	add(a.Behaviour == "discard" || a.Behaviour == "transdiscard", false, "exception_behaviour",
 		"ALTER SYSTEM SET spock.exception_behaviour = 'sub_disable'",
-		"spock.exception_behaviour is %s: a transaction that fails counts as applied, and this node is then no source for it", a.Behaviour)
+		"spock.exception_behaviour is %s: a transaction that fails counts as applied, and a recovery cannot replay it from this node", a.Behaviour)
 	add(a.Logging == "none", false, "exception_logging", "ALTER SYSTEM SET spock.exception_logging = 'all'",
 		"spock.exception_logging is none: nothing shows which transactions Spock discards, or which rows it misses")
 	add(a.ReadOnly == "all", true, "readonly", "ALTER SYSTEM SET spock.readonly = 'off'",
-		"spock.readonly is all: nothing is applied here")
-	add(a.Standbys != "", false, "synchronous_standby_names", "keep the standbys up, or let it be empty while a node is lost",
-		"synchronous_standby_names is %q: %s sends a transaction only when they have it, also to a recovery", a.Standbys, wire.Plugin)
-	add(len(a.Deltas) > 0, false, engine.UncarriedTables, "keep the recovery slots, which have the changes",
-		"Spock adds up columns of %s: if no log has a gap any more, rows cannot replace its transactions", strings.Join(a.Deltas, ", "))
-	add(len(a.Empty) > 0, false, "recovery_slot_empty", "drop it; Healer makes its own",
+		"spock.readonly is all: this node applies no replicated changes")
+	add(a.Standbys != "", false, "synchronous_standby_names", "keep the standbys running, or clear synchronous_standby_names while a node is lost",
+		"synchronous_standby_names is %q: %s sends a transaction only after those standbys have it, so a recovery waits for them too", a.Standbys, wire.Plugin)
+	add(len(a.Deltas) > 0, false, engine.UncarriedTables, "do not drop the recovery slots, which retain these changes",
+		"Spock applies columns of %s as deltas: if the WAL of missing transactions is gone, a recovery cannot copy the rows instead", strings.Join(a.Deltas, ", "))
+	add(len(a.Empty) > 0, false, "recovery_slot_empty", "drop the slot; Healer creates its own",
 		"recovery slot %s has no readable WAL", strings.Join(a.Empty, ", "))
 	return out, nil
 }

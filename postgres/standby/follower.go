@@ -56,7 +56,7 @@ func (f Follower) Run(ctx context.Context) {
 			return
 		}
 		if err != nil && (!reported || s.slot != "") {
-			f.Log.Warn("no slot is held on this server for its promotion: " + err.Error())
+			f.Log.Warn("cannot keep a replication slot on this standby for use after its promotion: " + err.Error())
 		}
 		reported = err != nil
 		if postgres.Pause(ctx, retryAfter) != nil {
@@ -133,11 +133,11 @@ func (s *session) step(ctx context.Context) (time.Duration, error) {
 	}
 	switch primary, found := s.primary(ctx); {
 	case found && primary.System != here.System:
-		return 0, errors.New("it is a standby of another server: correct the node's dsn")
+		return 0, errors.New("it is a standby of a different server than the node's dsn points to: correct the dsn")
 	case found && primary.Started == here.Started:
 		return 0, s.handOver(ctx, primary)
 	case !here.Standby && time.Since(s.promoted) > takeOverWithin:
-		return 0, errors.New("it is promoted, but the node's dsn does not lead to it")
+		return 0, errors.New("it has been promoted, but the node's dsn does not point to it")
 	case !here.Standby || !found:
 		return lookEvery, nil
 	case s.slot == "":
@@ -190,7 +190,7 @@ func (s *session) create(ctx context.Context) error {
 		return err
 	}
 	s.slot = name
-	s.Log.Info("a slot is held on the standby for its promotion", "at", s.at.String())
+	s.Log.Info("keeping a replication slot on the standby for use after its promotion", "at", s.at.String())
 	return nil
 }
 
@@ -232,7 +232,7 @@ func (s *session) handOver(ctx context.Context, primary reading) error {
 		if err != nil {
 			return err
 		}
-		s.Log.Info("slot carried over the promotion", "slot", slot.Name, "at", s.at.String())
+		s.Log.Info("replication slot recreated on the promoted standby", "slot", slot.Name, "at", s.at.String())
 	}
 	return nil
 }

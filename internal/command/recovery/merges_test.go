@@ -206,7 +206,7 @@ func countedKey(l *lab) {
 		"n1: INSERT INTO users SELECT max(id) + 1, NULL, 'ann' FROM users; INSERT INTO orders VALUES (1, 7)",
 		"n2: INSERT INTO users SELECT max(id) + 1, NULL, 'bob' FROM users; INSERT INTO orders VALUES (2, 7)",
 	)
-	l.healer(1, "link heal --yes", "public.users with (id)=(7)", "they differ in name, and their id is the next of a series")
+	l.healer(1, "link heal --yes", "public.users with (id)=(7)", "they differ in name, and their id looks like the next number from a counter")
 	l.commit("n1: WITH moved AS (UPDATE users SET id = 70 WHERE id = 7) UPDATE orders SET u = 70 WHERE id = 1")
 	l.healer(0, "link heal --yes")
 	l.has("users: (6,,old)(7,,bob)(70,,ann)", "(SELECT id, u FROM orders): (1,70)(2,7)")
@@ -214,7 +214,7 @@ func countedKey(l *lab) {
 
 func twoAddresses(l *lab) {
 	l.concurrently("n1: INSERT INTO users VALUES (1, 'ann'); INSERT INTO orders VALUES (1, 1)", "n2: INSERT INTO users VALUES (1, 'bob')")
-	l.healer(1, "link heal --yes", "they differ in mail, which is unique")
+	l.healer(1, "link heal --yes", "they differ in the unique column mail")
 	l.healer(0, "link heal --yes --keep n1")
 	l.has("users: (1,ann,)", "orders: (1,1,,)")
 }

@@ -32,7 +32,7 @@ func TestRunMovedSlots(t *testing.T) {
 	l.healer(0, "slots drop --node n2 --slot "+clone, "dropped")
 
 	old := l.progress("n3")
-	l.healer(1, "recovery run --failed n1 --yes", "that n3 lacks and that its log does not show", "healer recovery run --failed n1 --rows")
+	l.healer(1, "recovery run --failed n1 --yes", "that n3 lacks, but they cannot be decoded from its WAL", "healer recovery run --failed n1 --rows")
 	if got := l.progress("n3"); got != old {
 		t.Errorf("n3 counts as having n1 up to %s, although it has it to %s", got, old)
 	}

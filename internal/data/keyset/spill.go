@@ -42,7 +42,7 @@ const (
 func RemoveSpilled(dir string) error {
 	left, err := filepath.Glob(filepath.Join(dir, spillPrefix+"*"))
 	if err != nil {
-		return fmt.Errorf("spilled keys: %w", err)
+		return fmt.Errorf("list the temporary files of row keys: %w", err)
 	}
 	var errs []error
 	for _, path := range left {
@@ -89,7 +89,7 @@ func (s *spill) number(name string) uint64 {
 
 func (s *spill) name(i uint64) (string, error) {
 	if i >= uint64(len(s.names)) {
-		return "", errors.New("spilled keys: the file is damaged")
+		return "", errors.New("a temporary file of row keys is damaged")
 	}
 	return s.names[i], nil
 }
@@ -192,7 +192,7 @@ func (s *spill) decode(r *bufio.Reader) (string, *Row, error) {
 		e.Taken = d.names()
 	}
 	if d.err != nil {
-		return "", nil, fmt.Errorf("spilled keys: %w", d.err)
+		return "", nil, fmt.Errorf("read a temporary file of row keys: %w", d.err)
 	}
 	return id, e, nil
 }
@@ -317,7 +317,7 @@ func (t *Touched) Close() error {
 	dir := t.spill.dir
 	t.spill.dir = ""
 	if !strings.HasPrefix(filepath.Base(dir), spillPrefix) {
-		return fmt.Errorf("spilled keys: %s is not a directory for spilled keys", dir)
+		return fmt.Errorf("%s is not a directory for Healer's temporary files of row keys", dir)
 	}
 	return os.RemoveAll(dir)
 }

@@ -275,7 +275,7 @@ func (t *Touched) mergeTable(name topology.TableName, of *Touched, from *Table) 
 		if order == nil {
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "key_differs",
-				Err: fmt.Errorf("table %s has the key %q on one survivor and %q on another",
+				Err: fmt.Errorf("table %s has the key %q on one surviving node and %q on another",
 					name, have.Columns, from.Columns),
 				Hint: "give the table the same primary key on every node",
 			}
@@ -300,7 +300,7 @@ func (t *Touched) mergeTable(name topology.TableName, of *Touched, from *Table) 
 		return t.Err
 	})
 	if err != nil {
-		return fmt.Errorf("touched keys of %s: %w", name, err)
+		return fmt.Errorf("keys of the changed rows of %s: %w", name, err)
 	}
 	return nil
 }

@@ -76,7 +76,7 @@ func Compare(primary, node State, local []string) (changes []Change) {
 			c.Value = &value
 		}
 		if p.Kind == kindRole && c.Value == nil && !node.followed(p.Role) {
-			c.Obstacle = "it did not come from a primary, so agents do not drop it"
+			c.Obstacle = "this role was not copied from a primary, so agents do not drop it"
 		}
 		changes = append(changes, c)
 	}

@@ -13,9 +13,9 @@ import (
 
 // Findings describes, for the primary, how each of the other nodes differs from it.
 func (m Mesh) Findings(differences map[string][]Change) (found []topology.Finding) {
-	remedy := "make the change there as a superuser, after SET default_transaction_read_only = off"
+	remedy := "make the change on that node as a superuser, after SET default_transaction_read_only = off"
 	if detail := describe(differences, true); detail != "" {
-		found = append(found, topology.Finding{Code: "local_roles_differ", Detail: detail, Remedy: "if that is not meant, " + remedy})
+		found = append(found, topology.Finding{Code: "local_roles_differ", Detail: detail, Remedy: "if the difference is not intended, " + remedy})
 	}
 	if !m.Copy {
 		remedy = "let agents copy roles and settings (docs/roles.md); or " + remedy
@@ -28,7 +28,7 @@ func (m Mesh) Findings(differences map[string][]Change) (found []topology.Findin
 
 // Failure describes, for the primary, why a node's roles cannot be read or changed.
 func Failure(node string, err error) topology.Finding {
-	remedy := "mend that; until then a failover may bring back old roles and passwords"
+	remedy := "fix this error; until then a failover may bring back old roles and passwords"
 	if fault, ok := errors.AsType[*topology.Fault](err); ok && fault.Err != nil {
 		err, remedy = fault.Err, cmp.Or(fault.Hint, remedy)
 	}
@@ -38,8 +38,9 @@ func Failure(node string, err error) topology.Finding {
 // missed has a remedy, because the agent no longer knows what has changed on its node if it was restarted during the term.
 func missed(node string, primary reading) error {
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "roles_differ", Node: node, Err: errors.New("it has changes of an earlier primary that this one has missed"),
-		Hint: fmt.Sprintf(`repeat those on %s; then run on %s as a superuser: BEGIN READ WRITE; SELECT healer_ddl.follow_roles(healer_ddl.followed() || '{"term": %d, "serial": 0}'); COMMIT`,
+		Class: topology.Permanent, Code: "roles_differ", Node: node, Err: errors.New("this node has role changes from an earlier primary that the current primary has missed"),
+		Hint: fmt.Sprintf(`repeat those changes on %s; then run on %s as a superuser: BEGIN READ WRITE; SELECT healer_ddl.follow_roles(healer_ddl.followed() || '{"term": `+
+			`%d, "serial": 0}'); COMMIT`,
 			primary.Primary, node, primary.Term),
 	}
 }

@@ -92,7 +92,7 @@ func (m Mesh) follow(ctx context.Context, node string, primary State, keepLater 
 
 // unpermitted stands for the passwords, which may differ unseen.
 func unpermitted() Change {
-	return Change{Property: Property{Kind: kindSetting, Name: password}, Obstacle: "a superuser has yet to run the SQL of healer grants on all nodes"}
+	return Change{Property: Property{Kind: kindSetting, Name: password}, Obstacle: "a superuser must first run the SQL that healer grants prints, on all nodes"}
 }
 
 // asPrimary gives the roles the ids that they had on the primary, by which another node recognizes a renamed one.

@@ -124,7 +124,7 @@ func TestWhatLeadsToASuperuserIsOnlyReported(t *testing.T) {
 	const refused = " (only a superuser may change that), "
 	want := `local_roles_differ: a failover to n2 would change role "mine", role "root"` + "\n" +
 		`roles_differ: a failover to n2 would change dynamic_library_path of the database` + refused + `the membership of role "healer" in "loader"` + refused +
-		`LOGIN of role "loader"` + refused + `role "reports" (it did not come from a primary, so agents do not drop it)` + "\n"
+		`LOGIN of role "loader"` + refused + `role "reports" (this role was not copied from a primary, so agents do not drop it)` + "\n"
 	if got := l.follow("n1", 1, "n2"); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}

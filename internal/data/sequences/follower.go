@@ -193,7 +193,7 @@ func (h *handover) run(ctx context.Context, live []string) (Result, error) {
 	}
 	for i, err := range errs {
 		if m := moves[i]; err != nil {
-			h.fail(m.of, "is not set: %v", err)
+			h.fail(m.of, "was not set: %v", err)
 		} else {
 			h.out.Set = append(h.out.Set, Set{m.of.String(), m.to.Next})
 		}
@@ -264,7 +264,7 @@ func (h *handover) plan(ctx context.Context) ([]move, error) {
 	// If the columns cannot be read, rely on the safety margins alone: that is better than having no primary.
 	if h.lost > 0 || !h.sole {
 		if err := h.readColumns(ctx, 0); err != nil {
-			h.out.Notes = append(h.out.Notes, fmt.Sprintf("the columns of sequences cannot be read: %v", err))
+			h.out.Notes = append(h.out.Notes, fmt.Sprintf("cannot read which columns use sequences: %v", err))
 		}
 	}
 	for _, g := range h.live {
@@ -305,9 +305,9 @@ func (h *handover) plan(ctx context.Context) ([]move, error) {
 func (h *handover) settable(own *dial) bool {
 	switch {
 	case !own.Readable || !own.Writable:
-		h.fail(own, "is not set: role %s lacks a privilege: on %s: %s", own.Role, h.node, own.grant())
+		h.fail(own, "was not set, because role %s lacks a privilege; run on %s: %s", own.Role, h.node, own.grant())
 	case !h.own.fresh(own):
-		h.fail(own, "is not set: another transaction has locked it on %s", h.node)
+		h.fail(own, "was not set, because another transaction has locked it on %s", h.node)
 	default:
 		return true
 	}
@@ -324,7 +324,7 @@ func (h *handover) followLive(own *dial) (m move, unread int) {
 		case !g.fresh(theirs):
 			unread++
 			if !theirs.Readable {
-				h.fail(own, "is set by a guess: role %s lacks a privilege: on %s: %s", theirs.Role, g.server.Name(), theirs.grant())
+				h.fail(own, "was advanced by an estimate, because role %s lacks a privilege; run on %s: %s", theirs.Role, g.server.Name(), theirs.grant())
 			}
 		case g == h.primary && (own.Cycle || h.sole && theirs.wentBack):
 			// The sequence has cycled or was set back, so only the latest primary counts: higher values on earlier ones are

@@ -110,7 +110,7 @@ func (h *handover) probe(ctx context.Context, all []*guess) {
 	for i, err := range errs {
 		if err != nil {
 			all[i].steps += margin
-			h.note(all[i].of, "skips more numbers, because its columns cannot be read: %v", err)
+			h.note(all[i].of, "was advanced by an extra margin, because the columns that use it cannot be read: %v", err)
 		}
 	}
 }
@@ -184,7 +184,7 @@ func (h *handover) conclude(ctx context.Context, g *guess) move {
 	if most := s.left(from) / 10; steps > most {
 		steps = most
 		if s.nearlyUsedUp(from) {
-			h.note(g.of, "is nearly used up, and skips only %d numbers: one that a lost node has given may be given again", steps)
+			h.note(g.of, "is nearly used up, so it was advanced by only %d values: a value that a lost node has issued may be issued again", steps)
 		}
 	}
 	return g.onTo(ahead(from, steps, s.step, math.MaxInt64))

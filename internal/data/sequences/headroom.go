@@ -31,12 +31,12 @@ func (t *task) nextFree(ctx context.Context) (int64, error) {
 	case err != nil, cycles:
 		return next, err
 	case !ok:
-		return 0, fmt.Errorf("its range, which ends at %d on %s, is used up: %s", q.turn(whole.last), t.node, t.widen(whole))
+		return 0, fmt.Errorf("its range, which ends at %d on %s, is used up; to extend it, run %s", q.turn(whole.last), t.node, t.widen(whole))
 	case t.own.last < whole.last:
-		t.note("stays before %d on %s: the values from there on seem given by hand, and passing them would leave few numbers. "+
-			"If the sequence gave them, set it beyond them with setval, and give it room: %s", q.turn(t.own.last+1), t.node, t.widen(whole))
+		t.note("was kept short of %d on %s: the values from there on seem to have been inserted by hand, and skipping them would leave few values. "+
+			"If the sequence did issue them, move it past them with setval, and extend its range %s", q.turn(t.own.last+1), t.node, t.widen(whole))
 	case whole.nearlyUsedUp(next):
-		t.note("is nearly used up on %s, with %d numbers left: %s", t.node, whole.left(next)+1, t.widen(whole))
+		t.note("is nearly used up on %s, with %d values left; to extend its range, run %s", t.node, whole.left(next)+1, t.widen(whole))
 	}
 	return next, nil
 }
@@ -109,7 +109,7 @@ func (t *task) widen(s series) string {
 		if q.Increment < 0 {
 			bound = "MINVALUE"
 		}
-		return fmt.Sprintf("on %s: ALTER SEQUENCE %s %s ..., short of the other nodes' ranges", t.node, schema.QuoteTable(q.TableName), bound)
+		return fmt.Sprintf("on %s: ALTER SEQUENCE %s %s ..., without overlapping the other nodes' ranges", t.node, schema.QuoteTable(q.TableName), bound)
 	}
 	var sql []string
 	for _, c := range q.Columns {

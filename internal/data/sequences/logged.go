@@ -42,7 +42,7 @@ func (h *handover) recall(ctx context.Context, all []*guess) {
 	}
 	err := h.readHistory(ctx, fills)
 	if err != nil {
-		h.out.Notes = append(h.out.Notes, fmt.Sprintf("sequences skip more numbers, because those of deleted rows cannot be read from the WAL: %v", err))
+		h.out.Notes = append(h.out.Notes, fmt.Sprintf("sequences were advanced by an extra margin, because the values that deleted rows used cannot be read from the WAL: %v", err))
 	}
 	for _, g := range all {
 		for _, v := range g.logged {
@@ -79,7 +79,7 @@ func filledBy(all []*guess) map[tableColumn]*guess {
 
 func (h *handover) readHistory(ctx context.Context, fills map[tableColumn]*guess) error {
 	if h.history == nil {
-		return errors.New("no history is kept")
+		return errors.New("recent WAL is not retained")
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyWithin)
 	defer cancel()

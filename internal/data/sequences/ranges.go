@@ -53,7 +53,7 @@ func (t *task) endAtRivals(ctx context.Context) error {
 			return err
 		}
 		if found {
-			t.note("is taken to end at %d on %s, where the numbers of %s seem to begin: declare each node's range with ALTER SEQUENCE ... START",
+			t.note("is assumed to end at %d on %s, where the values of %s seem to begin: declare each node's range with ALTER SEQUENCE ... START",
 				t.values.of.turn(t.own.last), t.node, p.node)
 		}
 	}
@@ -124,12 +124,12 @@ func (t *task) adoptRange(ctx context.Context, rivals []peer, twin string) (bool
 		from = max(from, add(p.next, min(distance(p.next, math.MaxInt64)/t.own.step, margin*marginsLeft)*t.own.step))
 	}
 	if len(vacant) != 1 {
-		t.note("has the range of %s, and is not set: on %s: ALTER SEQUENCE %s START ... RESTART ..., in a range of its own",
+		t.note("uses the same range as on %s, and was not set; run on %s: ALTER SEQUENCE %s START ... RESTART ..., with a range that no other node uses",
 			twin, t.node, schema.QuoteTable(t.values.of.TableName))
 		return false, nil
 	}
 	t.own.next = vacant[0].from
-	t.note("has the START of %s, and goes on in the range that no other node has: on %s: ALTER SEQUENCE %s START %d",
+	t.note("has the same START as on %s, and continues in the range that no other node uses; run on %s: ALTER SEQUENCE %s START %d",
 		twin, t.node, schema.QuoteTable(t.values.of.TableName), t.values.of.turn(t.own.next))
 	return true, nil
 }
@@ -155,7 +155,7 @@ func (t *task) adoptClass(ctx context.Context, twin string) error {
 	case ok && free.step == t.own.step && t.own.step == uint64(PlacesFor(len(t.peers)+1)): //nolint:gosec // it is positive
 		t.own.next = t.own.onto(t.own.next, free.start) // Healer itself sets this increment, so any free offset will do
 	default:
-		t.note("gives the same values on %s and %s, by steps of %d: on %[1]s: ALTER SEQUENCE %[4]s START ... RESTART WITH ..., each in a series of its own",
+		t.note("issues the same values on %s and %s, with increment %d; run on %[1]s: ALTER SEQUENCE %[4]s START ... RESTART WITH ..., so that each node has its own offset",
 			t.node, twin, t.values.of.Increment, schema.QuoteTable(t.values.of.TableName))
 		return nil
 	}

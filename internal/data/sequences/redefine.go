@@ -31,7 +31,7 @@ func (f *Follower) redefine(ctx context.Context, g *gauge) error {
 		err := f.own.server.Batch(ctx, postgres.Query{SQL: "BEGIN READ WRITE"}, postgres.Query{SQL: briefLocks}, postgres.Query{SQL: sql}, postgres.Query{SQL: "COMMIT"})
 		if err != nil {
 			own.refused = postgres.Is(err, insufficientPrivilege)
-			err = fmt.Errorf("sequence %s is not defined as on %s (%w): on %s: %s", own, g.server.Name(), err, f.node, sql)
+			err = fmt.Errorf("cannot give sequence %s the same options as on %s (%w); run on %s: %s", own, g.server.Name(), err, f.node, sql)
 		} else {
 			theirs.firstStart = theirs.Start
 		}

@@ -167,7 +167,7 @@ func (r *run) readCatalogs(ctx context.Context) (out Result, _ error) {
 			return out, errs[i]
 		default:
 			out.Unread = append(out.Unread, node)
-			out.Notes = append(out.Notes, fmt.Sprintf("numbers that only %s holds may be given again: %v", node, errs[i]))
+			out.Notes = append(out.Notes, fmt.Sprintf("cannot read %s, so sequence values that are used only there may be issued again: %v", node, errs[i]))
 		}
 	}
 	return out, nil
@@ -190,9 +190,9 @@ func (r *run) one(ctx context.Context, q *sequence) (out Result) {
 	switch {
 	case (r.OneWriter || r.Kept) && !q.plain(): // followPeers or the caller has already set it
 	case len(q.Columns) == 0:
-		t.note("belongs to no column of a replicated table: set it as %s needs it", r.Node)
+		t.note("belongs to no column of a replicated table, so it was not set: set it on %s by hand if needed", r.Node)
 	case !q.plain():
-		t.note("is not set, because %s of %s does not hold its numbers as they are: set it as %s needs it", q.Columns[0].Name, q.Columns[0].Table, r.Node)
+		t.note("was not set, because column %s of %s does not store its values unchanged: set it on %s by hand", q.Columns[0].Name, q.Columns[0].Table, r.Node)
 	default:
 		next, err := r.target(ctx, &t)
 		if err == nil && next != q.Next {
@@ -205,7 +205,7 @@ func (r *run) one(ctx context.Context, q *sequence) (out Result) {
 			r.declare(ctx, &t)
 		}
 		if err != nil {
-			t.note("is not set: %v", err)
+			t.note("was not set: %v", err)
 			out.Failed = []string{q.String()}
 		}
 	}
@@ -220,7 +220,7 @@ func (r *run) declare(ctx context.Context, t *task) {
 	sql := fmt.Sprintf("ALTER SEQUENCE %s START %d", schema.QuoteTable(q.TableName), q.turn(t.own.onto(t.own.start, t.own.next)))
 	err := r.Servers[r.Node].Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error { return postgres.DDL(ctx, tx, sql) })
 	if err != nil {
-		t.note("would give another node's numbers after a restart (%v): on %s: %s", err, r.Node, sql)
+		t.note("would issue another node's values after ALTER SEQUENCE ... RESTART, because its START could not be changed (%v); run on %s: %s", err, r.Node, sql)
 	}
 }
 
@@ -233,7 +233,7 @@ func (r *run) gather(t *task) error {
 			continue
 		}
 		if !q.Readable || node == r.Node && !q.Writable {
-			return fmt.Errorf("role %s lacks a privilege: on %s: %s", q.Role, node, q.grant())
+			return fmt.Errorf("role %s lacks a privilege; run on %s: %s", q.Role, node, q.grant())
 		}
 		if node != r.Node && (q.Increment < 0) == (t.values.of.Increment < 0) {
 			t.peers = append(t.peers, peer{node, q.series()})

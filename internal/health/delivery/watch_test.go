@@ -182,11 +182,11 @@ func TestWithheldTablesAreNamedAndCompared(t *testing.T) {
 	r.Exec("n2", alter+" DROP TABLE b") // on purpose, on all nodes
 	r.Exec("n1", alter+" DROP TABLE a, b")
 	r.Exec("n1", `INSERT INTO a VALUES (1)`)
-	said := r.says("table_withheld n2 misses what n1 writes to public.a:", "public.b", "public.c")
+	said := r.says("table_withheld n2 does not receive the changes that n1 makes to public.a:", "public.b", "public.c")
 	remedy, _, _ := strings.Cut(said[strings.Index(said, "ALTER PUBLICATION"):], ";")
 	g := mesh.New(r.engine, r.servers).Group(r.engine.ObserveAll(t.Context()))
 	refresh := subtables.Refresh{Engine: r.engine, Group: g, Missed: []subtables.Unreceived{{Pair: engine.Pair{From: "n1", To: "n2"}}}}
-	if _, err := refresh.Run(t.Context(), rowsync.Mode{}); err == nil || !strings.Contains(err.Error(), "a refresh would hide that") {
+	if _, err := refresh.Run(t.Context(), rowsync.Mode{}); err == nil || !strings.Contains(err.Error(), "refreshing the subscription would only hide the problem") {
 		t.Errorf("a refresh ends with %v", err)
 	}
 	r.Exec("n1", remedy)

@@ -64,7 +64,7 @@ func TestOldKeyStaysUntilTheNewOneIsMade(t *testing.T) {
 	l.Log("changes that were logged by the old key need that as the replica identity")
 	l.Exec("n1", `ALTER TABLE b DROP CONSTRAINT b_pkey, ADD PRIMARY KEY (id, tenant)`)
 	l.Exec("n2", `UPDATE b SET v = 'n2' WHERE id = 1; DELETE FROM b WHERE id = 2`)
-	l.fails("old rows do not include the key")
+	l.fails("the replica identity does not include the key")
 	l.Exec("n1", `CREATE UNIQUE INDEX old_key ON b (id); ALTER TABLE b REPLICA IDENTITY USING INDEX old_key`)
 	l.synced()
 	l.Exec("n1", `ALTER TABLE b REPLICA IDENTITY DEFAULT; DROP INDEX old_key`)

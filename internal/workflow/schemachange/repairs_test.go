@@ -42,7 +42,7 @@ func TestRepairsKeepOffAChangingTable(t *testing.T) {
 	l.Exec("n1", strings.ReplaceAll(c.ddl, "@", c.table))
 	refused("its column x is bigint on n1 and integer on n2")
 	l.killedAfter(planner.StepSchema)
-	refused("a deployment has not finished its values on n2")
+	refused("a migration has not finished synchronizing the values of a column on n2")
 
 	l.Silently("n2", `INSERT INTO other VALUES (1)`)
 	l.Must(l.repair("other"))

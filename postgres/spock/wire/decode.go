@@ -82,7 +82,7 @@ func (d *Decoder) first(b []byte) (Message, error) {
 		var err error
 		version, err = strconv.Atoi(said)
 		if err != nil || version < oldest || version > newest {
-			in.fail("protocol %q is none of %d to %d", said, oldest, newest)
+			in.fail("protocol version %q is not between %d and %d", said, oldest, newest)
 		}
 	}
 	if err := in.done(); err != nil {
@@ -123,9 +123,9 @@ func (d *Decoder) body(in *input, m *Message) {
 	case Text:
 		in.text(m)
 	case Startup:
-		in.fail("it comes twice")
+		in.fail("the message was sent twice")
 	default:
-		in.fail("its kind is unknown")
+		in.fail("the message type is unknown")
 	}
 }
 
@@ -157,7 +157,7 @@ func (d *Decoder) change(in *input, m *Message, old, fresh bool) {
 		mark = in.byte("row marker")
 	}
 	if in.err == nil && (!fresh || mark != 'N') {
-		in.fail("row marker %q is not the one that is due", mark)
+		in.fail("unexpected row marker %q", mark)
 	}
 	m.New = in.row(d.new)
 }

@@ -102,7 +102,7 @@ func (in *input) ended(n int, what string) []byte {
 		return nil
 	}
 	if len(b) == 0 || bytes.IndexByte(b, 0) != n-1 {
-		in.fail("its %s does not end where its length says", what)
+		in.fail("its %s does not match the declared length", what)
 		return nil
 	}
 	return b[: n-1 : n-1]
@@ -151,7 +151,7 @@ func (in *input) column() Column {
 
 func (in *input) marker(due byte) {
 	if got := in.byte("marker"); in.err == nil && got != due {
-		in.fail("marker %q where %q is due", got, due)
+		in.fail("marker is %q, expected %q", got, due)
 	}
 }
 

@@ -205,7 +205,7 @@ func (w *Intact) checkReferences(ctx context.Context, rows *netRows) error {
 			return err
 		}
 		if len(broken) > 0 {
-			return fmt.Errorf("it would violate foreign key %s", broken[slices.Min(slices.Collect(maps.Keys(broken)))].Key.Name)
+			return fmt.Errorf("the transaction would violate foreign key %s", broken[slices.Min(slices.Collect(maps.Keys(broken)))].Key.Name)
 		}
 	}
 	return nil

@@ -184,8 +184,8 @@ func withChecks(ops []op) []op {
 func (s *Session) referenced(o op, why error, live bool) error {
 	fault := &topology.Fault{
 		Class: topology.Permanent, Code: "duplicate_undecided", Node: s.Target.Node,
-		Hint: "give the row of " + s.Target.Node + " another key or value there, or give its children another parent",
-		Err:  fmt.Errorf("transaction %s of %s has a duplicate of a row that others reference: %w", o.lsn, s.Target.Origin, why),
+		Hint: "on " + s.Target.Node + ", give the existing row another key or unique value, or make the rows that reference it point to another row",
+		Err:  fmt.Errorf("transaction %s of %s writes a duplicate of a row that other rows reference: %w", o.lsn, s.Target.Origin, why),
 	}
 	if !live {
 		fault.Code, fault.Hint = "constraint_violated", fault.Hint+", then run the recovery again"

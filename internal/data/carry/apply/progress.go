@@ -75,9 +75,9 @@ func (s *Session) unproven(ctx context.Context) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: s.Target.Node,
-		Err: fmt.Errorf("whether transaction %s of %s was committed is unknown: none of its commits is among the last %d",
+		Err: fmt.Errorf("cannot tell whether transaction %s of %s was committed here: no commit from that node is among the last %d transactions",
 			s.progress, s.Target.Origin, doubtRange),
-		Hint: "compare the survivors by hand",
+		Hint: "compare the rows of the surviving nodes by hand",
 	}
 }
 
@@ -98,7 +98,7 @@ CROSS JOIN LATERAL (
 LEFT JOIN LATERAL pg_catalog.generate_series(c.id + 1, m.next - 1) AS a(id) ON true`
 	got, err := db.Query(ctx, s.conn, fmt.Sprintf(query, doubtRange, db.OidList(s.originIDs)))
 	if err != nil {
-		return false, s.wrap(fmt.Errorf("prove the progress of %s: %w", s.Target.Origin, err))
+		return false, s.wrap(fmt.Errorf("check which transactions of %s were committed: %w", s.Target.Origin, err))
 	}
 	return db.IsTrue(got[0][0]) && db.IsTrue(got[0][1]), nil
 }

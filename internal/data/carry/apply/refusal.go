@@ -46,8 +46,8 @@ func (a *applier) refusalFault(ctx context.Context, e *refusedError) error {
 	return &Clash{
 		Op: o, pg: pg, Other: other, Conflict: c,
 		Fault: a.fault("constraint_violated",
-			"resolve it on the laggard alone ("+name+"; docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
-			o.Table, o.lsn, fmt.Errorf("%s refuses row (%s), written by %s: %w: %s", name, o.Table.rowName(o.key),
+			"correct the data that violates "+name+" on "+a.s.Target.Node+" only (docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
+			o.Table, o.lsn, fmt.Errorf("%s rejects row (%s), written by %s: %w: %s", name, o.Table.rowName(o.key),
 				db.Written(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}), pg, why)),
 	}
 }
@@ -55,8 +55,9 @@ func (a *applier) refusalFault(ctx context.Context, e *refusedError) error {
 func (a *applier) refusedCommit(o op, pg *pgconn.PgError) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "constraint_violated", Node: a.s.Target.Node,
-		Hint: "resolve it on the laggard alone (constraint " + pg.ConstraintName + "; docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
-		Err: fmt.Errorf("transaction %s of %s, table %s.%s: it is refused at its COMMIT: %w: %s",
+		Hint: "correct the data that violates constraint " + pg.ConstraintName + " on " + a.s.Target.Node + " only (docs/troubleshooting.md#changing-a-row-on-one-node), " +
+			"then run the recovery again",
+		Err: fmt.Errorf("transaction %s of %s, table %s.%s: COMMIT failed: %w: %s",
 			o.lsn, a.s.Target.Origin, pg.SchemaName, pg.TableName, pg, pg.Detail),
 	}
 }

@@ -97,7 +97,7 @@ func (s *Session) acquire(ctx context.Context) (err error) {
 	settings, taken, origins := got[0], got[1], got[2]
 	switch {
 	case settings.Err != nil:
-		return s.wrap(fmt.Errorf("session settings: %w", settings.Err))
+		return s.wrap(fmt.Errorf("apply the session settings: %w", settings.Err))
 	case taken.Err != nil:
 		return s.originFault(taken.Err)
 	case taken.Rows[0][0] == nil:
@@ -117,7 +117,7 @@ func (s *Session) acquire(ctx context.Context) (err error) {
 // Conflict and code "lock_held".
 func KeepOut(ctx context.Context, conn *pgconn.PgConn, node, origin string) error {
 	if _, err := db.Query(ctx, conn, `SELECT pg_catalog.set_config('application_name', $1, false)`, []byte(topology.RejoinSession)); err != nil {
-		return fmt.Errorf("%s: recovery lock: %w", node, err)
+		return fmt.Errorf("%s: take the recovery lock: %w", node, err)
 	}
 	return lock(ctx, conn, "pg_try_advisory_lock_shared", node, origin)
 }
@@ -126,7 +126,7 @@ func KeepOut(ctx context.Context, conn *pgconn.PgConn, node, origin string) erro
 // never takes the lock there, so it serves to let only one agent at a time bring the node back.
 func TakeBack(ctx context.Context, conn *pgconn.PgConn, node string) error {
 	if _, err := db.Query(ctx, conn, `SELECT pg_catalog.set_config('application_name', $1, false)`, []byte(topology.RejoinSession)); err != nil {
-		return fmt.Errorf("%s: recovery lock: %w", node, err)
+		return fmt.Errorf("%s: take the recovery lock: %w", node, err)
 	}
 	return lock(ctx, conn, "pg_try_advisory_lock", node, node)
 }
@@ -134,7 +134,7 @@ func TakeBack(ctx context.Context, conn *pgconn.PgConn, node string) error {
 func lock(ctx context.Context, conn *pgconn.PgConn, by, node, origin string) error {
 	got, err := db.Query(ctx, conn, `SELECT pg_catalog.`+by+`($1)`, strconv.AppendInt(nil, topology.RecoveryLock(origin), 10))
 	if err != nil {
-		return fmt.Errorf("%s: recovery lock: %w", node, err)
+		return fmt.Errorf("%s: take the recovery lock: %w", node, err)
 	}
 	if !db.IsTrue(got[0][0]) {
 		return lockedByOther(node, origin)
@@ -143,7 +143,7 @@ func lock(ctx context.Context, conn *pgconn.PgConn, by, node, origin string) err
 }
 
 func lockedByOther(node, origin string) error {
-	return lockHeld(node, errors.New("another session holds the recovery lock of "+origin))
+	return lockHeld(node, errors.New("another session holds the recovery lock for "+origin))
 }
 
 // Expect announces the tables that Table may be called for, so that they can be prefetched together from a distant target.
@@ -239,7 +239,7 @@ func (s *Session) originFault(err error) error {
 func lockHeld(node string, err error) error {
 	return &topology.Fault{
 		Class: topology.Conflict, Code: "lock_held", Node: node, Err: err,
-		Hint: "the other session continues the work; observe again",
+		Hint: "that session continues the work; check again with healer status",
 	}
 }
 
@@ -313,7 +313,7 @@ COMMIT;
 %s`, to, db.Timestamp(micros), progressSQL(true))
 	results, err := s.conn.Exec(ctx, sql).ReadAll()
 	if err != nil {
-		return s.wrap(fmt.Errorf("move progress to %s: %w", to, err))
+		return s.wrap(fmt.Errorf("advance the replication origin to %s: %w", to, err))
 	}
 	got, err := topology.ParseLSN(string(results[len(results)-1].Rows[0][0]))
 	if err != nil {
@@ -322,7 +322,7 @@ COMMIT;
 	if got < watermark {
 		return &topology.Fault{
 			Class: topology.Permanent, Code: "progress_short", Node: s.Target.Node,
-			Err: fmt.Errorf("progress of %s is %s after the replay: the watermark is %s",
+			Err: fmt.Errorf("after the replay, the transactions of %s are applied only up to LSN %s instead of %s",
 				s.Target.Origin, got, watermark),
 		}
 	}
@@ -343,7 +343,7 @@ SELECT pg_catalog.pg_replication_origin_advance(%s, '%s');
 SELECT pg_catalog.pg_replication_origin_session_setup(%s)`,
 		db.QuoteLiteral(s.Target.OriginName), s.progress, db.QuoteLiteral(s.Target.OriginName))
 	if err := s.conn.Exec(ctx, sql).Close(); err != nil {
-		return s.wrap(fmt.Errorf("put progress back to %s: %w", s.progress, err))
+		return s.wrap(fmt.Errorf("set the replication origin back to %s: %w", s.progress, err))
 	}
 	return nil
 }
@@ -368,5 +368,5 @@ func (s *Session) Leave(ctx context.Context) error {
 }
 
 func (s *Session) wrap(err error) error {
-	return fmt.Errorf("apply session of %s on %s: %w", s.Target.Origin, s.Target.Node, err)
+	return fmt.Errorf("apply transactions of %s on %s: %w", s.Target.Origin, s.Target.Node, err)
 }

@@ -171,15 +171,16 @@ func stopped(o op, err *pgconn.PgError) (kind topology.ConflictKind, was string,
 // stop reports the conflict that stops the replay.
 func (a *applier) stop(o op, kind topology.ConflictKind, was string) error {
 	var local *keyset.Stamp
-	who := "is not there"
+	who := "does not exist on this node"
 	if was != "" {
 		s := db.ParseStamp(was, a.s.authors)
 		local = &s
-		who = "was written by " + db.Written(s)
+		who = "was changed on this node by " + db.Written(s)
 	}
 	a.report.Conflicts.Add(a.conflict(o, kind, local, topology.ActionStopped))
 	return a.fault("conflict_stopped",
-		"choose another recovery.conflicts, or correct the row on this node alone (docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again", o.Table, o.lsn,
+		"change recovery.conflicts in the configuration file, or correct the row on this node alone (docs/troubleshooting.md#changing-a-row-on-one-node), "+
+			"then run the recovery again", o.Table, o.lsn,
 		fmt.Errorf("%s: row (%s), written by %s, %s", kind, o.Table.rowName(o.key),
 			db.Written(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}), who))
 }

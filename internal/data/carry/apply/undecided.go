@@ -16,7 +16,7 @@ import (
 
 // ErrUndecided ends a pass over the gap at an INSERT that hit a row about which no decision was made. The transaction is rolled
 // back, and the next pass starts with it.
-var ErrUndecided = errors.New("a row was inserted while the conflicts of its key were being decided")
+var ErrUndecided = errors.New("a row was inserted while conflicts on its key were being resolved")
 
 const (
 	// undecidedMark identifies the error message of such an INSERT.

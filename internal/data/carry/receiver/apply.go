@@ -66,7 +66,7 @@ func (s *Stores) applyAll(ctx context.Context, sub topology.Subscription, target
 		case errors.Is(err, store.ErrDamaged):
 			unread = &topology.Fault{
 				Class: topology.Permanent, Code: "store_failed", Err: err,
-				Hint: "start " + sub.Provider + " again; to go on without those commits: healer switchover --to " + s.Node + " --force --dry-run",
+				Hint: "start " + sub.Provider + " again; to continue without the commits that were stored: healer switchover --to " + s.Node + " --force --dry-run",
 			}
 		case err != nil:
 			return transactions, postgres.Wrap(s.Node, s.explain(err))

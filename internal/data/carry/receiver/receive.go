@@ -98,8 +98,8 @@ func (r *reception) copySlot(ctx context.Context, conn *pgconn.PgConn) error {
 		return err
 	}
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "store_failed", Err: errors.New("too few slots or walsenders are free"),
-		Hint: fmt.Sprintf("raise max_replication_slots and max_wal_senders by %d on each node, and restart it", len(r.Servers)+1),
+		Class: topology.Permanent, Code: "store_failed", Err: errors.New("too few replication slots or walsenders are free to receive the primary's commits"),
+		Hint: fmt.Sprintf("raise max_replication_slots and max_wal_senders by %d on each node, and restart the servers", len(r.Servers)+1),
 	}
 }
 

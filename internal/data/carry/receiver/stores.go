@@ -58,15 +58,16 @@ func (s *Stores) room() error {
 		return err
 	}
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "store_failed", Hint: "let " + s.Node + " catch up, or make room there",
-		Err: fmt.Errorf("%s holds %d MiB, and %d MiB are free", s.Dir, used>>20, free>>20),
+		Class: topology.Permanent, Code: "store_failed", Hint: "let " + s.Node + " catch up with the primary, or free space on that disk",
+		Err: fmt.Errorf("the store of received commits is full: %s holds %d MiB, and %d MiB are free", s.Dir, used>>20, free>>20),
 	}
 }
 
 // explain gives a remedy to an error of the agent's disk.
 func (s *Stores) explain(err error) error {
 	if _, ofFile := errors.AsType[*os.PathError](err); ofFile {
-		return &topology.Fault{Class: topology.Permanent, Code: "store_failed", Err: err, Hint: "see that " + s.Dir + " has free space, and that the agent can read and write it"}
+		return &topology.Fault{Class: topology.Permanent, Code: "store_failed", Err: err, Hint: "check that " + s.Dir + " has free space, " +
+			"and that the agent can read and write it"}
 	}
 	return err
 }

@@ -109,7 +109,7 @@ func (l *backlogPass) pass(ctx context.Context, stream *wal.Stream, gap Gap, rep
 		return cmp.Or(l.calls.Abort(ctx), errAgain)
 	}
 	if f, is := errors.AsType[*topology.Fault](err); is && clashed && gap.Migrated && c.Invalid() {
-		f.Hint = "correct that row on " + gap.Origin + ", or delete it there: Healer then takes it as it is. To go on at once: healer schema sync --dry-run"
+		f.Hint = "correct or delete that row on " + gap.Origin + ": Healer then uses the row's current version. To continue at once: healer schema sync --dry-run"
 	}
 	return err
 }
@@ -206,7 +206,7 @@ func (l *backlogPass) confirmUnsubscribed(ctx context.Context, f *relation) erro
 	subscribed, err := l.calls.Subscribed(ctx, name)
 	l.unsubscribed[name] = !subscribed
 	if subscribed {
-		return topology.Faultf(topology.Conflict, "schema_changed", "table %s has got its name on %s while the link was being healed", name, l.node)
+		return topology.Faultf(topology.Conflict, "schema_changed", "table %s was created or renamed on %s while Healer was applying the subscription's pending changes", name, l.node)
 	}
 	return err
 }

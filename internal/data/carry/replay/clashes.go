@@ -70,8 +70,8 @@ func (r *replay) clashed(ctx context.Context, s *apply.Session, c *apply.Clash) 
 	r.report.Conflicts.Add(c.Conflict)
 	return false, errors.Join(&topology.Fault{
 		Class: topology.Permanent, Code: "constraint_violated", Node: s.Target.Node,
-		Hint: "give the row of " + s.Target.Node + " another value there, run healer link heal, then run the recovery again",
-		Err:  fmt.Errorf("the survivors cannot exchange the two rows either: %w; %w", stuck, c.Fault),
+		Hint: "give the row another value on " + s.Target.Node + ", run healer link heal, then run the recovery again",
+		Err:  fmt.Errorf("the two conflicting rows also block replication between the surviving nodes: %w; %w", stuck, c.Fault),
 	}, err)
 }
 

@@ -271,7 +271,7 @@ func TestConflictStops(t *testing.T) {
 		var f *topology.Fault
 		if !errors.As(err, &f) || f.Code != "conflict_stopped" || f.Class != topology.Permanent || f.Hint == "" ||
 			!strings.Contains(err.Error(), string(c.kind)+": row (id="+c.row+"), written by n1 at "+db.Timestamp(keyset.Micros(at[i]))) ||
-			(c.author != "" && !strings.Contains(err.Error(), "was written by "+c.author+" at ")) {
+			(c.author != "" && !strings.Contains(err.Error(), "was changed on this node by "+c.author+" at ")) {
 			t.Fatalf("%s: error is %v", c.row, err)
 		}
 		if n := len(report.Conflicts.Rows); n != 1 || report.Conflicts.Rows[0].Action != topology.ActionStopped ||

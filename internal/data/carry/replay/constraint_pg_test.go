@@ -73,7 +73,7 @@ func TestConstraintNamesBothRows(t *testing.T) {
 				t.Errorf("%s: the other row is not named: %v", c.name, err)
 			}
 		}
-		if !strings.Contains(err.Error(), "refuses row (id="+id+"), written by n1 at ") {
+		if !strings.Contains(err.Error(), "rejects row (id="+id+"), written by n1 at ") {
 			t.Errorf("%s: the row is not named: %v", c.name, err)
 		}
 		if diff := cmp.Diff(want, report.Conflicts.Rows); diff != "" {

@@ -186,18 +186,19 @@ func (r *replay) obstacle(m migration, doubt string) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: MigrationUnclear, Node: r.gap.Source,
-		Err:  fmt.Errorf("table %s was altered while %s lacked changes of it: %w", m.now.Rel.Table, r.node, m.unclear()),
-		Hint: "finish the migration on all survivors; then healer recovery run --failed " + r.gap.Origin + " --rows --dry-run shows how the rows can be carried in place of the transactions",
+		Err: fmt.Errorf("table %s was altered before %s had applied all earlier changes to it: %w", m.now.Rel.Table, r.node, m.unclear()),
+		Hint: "finish the migration on all survivors; then healer recovery run --failed " + r.gap.Origin +
+			" --rows --dry-run shows how to copy the affected rows instead of replaying the transactions",
 	}
 }
 
 func (r *replay) unfinished(f *relation, why string) error {
-	hint := "finish the migration on " + r.node + " and " + r.gap.Source + ", then the recovery goes on"
+	hint := "finish the migration on " + r.node + " and " + r.gap.Source + "; the recovery then continues"
 	if r.gap.Confirm != "" && !r.gap.Migrated {
-		hint += "; if both have had all of it, say so on " + r.node + ": " + r.gap.Confirm
+		hint += "; if it is already complete on both, confirm that on " + r.node + ": " + r.gap.Confirm
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: MigrationUnfinished, Node: r.node, Hint: hint,
-		Err: fmt.Errorf("the gap has changes of table %s: %s", f.rel.Table, why),
+		Err: fmt.Errorf("cannot replay the missing changes to table %s: %s", f.rel.Table, why),
 	}
 }

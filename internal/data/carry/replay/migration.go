@@ -32,7 +32,7 @@ func (m migration) doubt() string {
 	}
 	switch {
 	case m.now.Replaced && m.old != nil && m.old.Named <= m.at:
-		return fmt.Sprintf("another table has got that name on %s since, and nothing shows that it has on %s", m.source, m.node)
+		return fmt.Sprintf("its name now belongs to another table on %s, and there is no sign of the same change on %s", m.source, m.node)
 	case m.swapped.Name != "":
 		return fmt.Sprintf("it seems to have swapped names with %s on %s, but not on %s", m.swapped, m.node, m.source)
 	case m.now.Dropped || m.tab == nil:
@@ -47,13 +47,13 @@ func (m migration) lacks() string {
 	case m.now.Dropped && !m.now.Replaced && m.old != nil:
 		return fmt.Sprintf("it was dropped on %s, but not on %s", m.source, m.node)
 	case m.tab == nil && m.now.Rel.Table != m.rel.Table:
-		return fmt.Sprintf("it is called %s on %s now, and %s has no such table", m.now.Rel.Table, m.source, m.node)
+		return fmt.Sprintf("it was renamed to %s on %s, and %s has no such table", m.now.Rel.Table, m.source, m.node)
 	case m.tab == nil:
 		return ""
 	}
 	for i, c := range m.now.Rel.Columns {
 		if _, has := m.tab.Column(c.Name); !has && !c.Dropped && c.Name != m.rel.Columns[i].Name {
-			return fmt.Sprintf("its column %q is called %q on %s now, and %s has no such column", m.rel.Columns[i].Name, c.Name, m.source, m.node)
+			return fmt.Sprintf("its column %q was renamed to %q on %s, and %s has no such column", m.rel.Columns[i].Name, c.Name, m.source, m.node)
 		}
 	}
 	return ""
@@ -69,7 +69,7 @@ func (m migration) doubtColumns() string {
 	for i, c := range m.rel.Columns {
 		here, has := m.tab.Column(c.Name)
 		if has && here.Altered <= m.at && c.Name != m.now.Rel.Columns[i].Name && slices.Contains(m.now.Columns, c.Name) {
-			return fmt.Sprintf("another column has got the name %q on %s since, and nothing shows that it has on %s", c.Name, m.source, m.node)
+			return fmt.Sprintf("the name %q now belongs to another column on %s, and there is no sign of the same change on %s", c.Name, m.source, m.node)
 		}
 		if other, ok := crossed(c.Name, altered, m.now.Columns); ok {
 			return fmt.Sprintf("its columns %q and %q seem to have swapped names on only one of %s and %s", c.Name, other, m.node, m.source)
@@ -96,7 +96,7 @@ func crossed[T comparable](name T, here, there []T) (other T, ok bool) {
 func (m migration) unclear() error {
 	for i, c := range m.now.Rel.Columns {
 		if c.Dropped && c.Key && m.rel.Identity != wal.IdentityFull {
-			return fmt.Errorf("column %q, by which the log identifies its rows, was dropped", m.rel.Columns[i].Name)
+			return fmt.Errorf("column %q, which identifies its rows in the WAL, was dropped", m.rel.Columns[i].Name)
 		}
 	}
 	return m.now.Unclear

@@ -199,7 +199,7 @@ func TestGapMeetsADamagedIndex(t *testing.T) {
 	_, touched, err := l.replay()
 	l.Must(err)
 	_, err = l.verify(touched)
-	l.wantFault(err, "index_corrupt", "the index of public.t does not find the row (b)")
+	l.wantFault(err, "index_corrupt", "an index of public.t is corrupt: it does not find the existing row (b)")
 
 	id := "b"
 	lent := unblock.LentRow{Table: topology.TableName{Schema: "public", Name: "t"}, Values: map[string]*string{"id": &id}, At: time.Now()}

@@ -52,7 +52,7 @@ func Replay(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap) 
 }
 
 // errAgain ends a pass over the gap and asks for another one.
-var errAgain = errors.New("the gap is read again")
+var errAgain = errors.New("the missing transactions have to be read again")
 
 // pass reads the gap once.
 func pass(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap, report *apply.Report, known *passMemory) (_ *keyset.Touched, err error) {
@@ -121,7 +121,7 @@ func (r *replay) finishCheck(ctx context.Context, known *passMemory) error {
 		return err
 	}
 	if r.gap.Again == nil {
-		return fmt.Errorf("the log of %s was read to count the transactions of %s, and cannot be read again", r.gap.Source, r.gap.Origin)
+		return fmt.Errorf("the WAL of %s was read once to count the transactions of %s, and cannot be read again to apply them", r.gap.Source, r.gap.Origin)
 	}
 	known.complete = true
 	return errAgain
@@ -256,7 +256,7 @@ func (r *replay) read(ctx context.Context, from *wal.Reader, handle func(context
 func (r *replay) readUntilExchanged(ctx context.Context, stream *wal.Stream, from *wal.Reader) error {
 	until, err := r.awaitExchange(ctx)
 	if err != nil {
-		return fmt.Errorf("settle %s: %w", r.node, err)
+		return fmt.Errorf("wait for replication between %s and the other surviving nodes: %w", r.node, err)
 	}
 	stream.Extend(until)
 	return r.run(ctx, from)
@@ -317,9 +317,9 @@ func (r *replay) classify(ctx context.Context, tx wal.Transaction) error {
 	if tx.OriginLSN <= r.last {
 		return &topology.Fault{
 			Class: topology.Permanent, Code: "origin_regressed", Node: r.gap.Source,
-			Err: fmt.Errorf("after transaction %s of %s its log has %s: LSNs of the origin were used twice",
+			Err: fmt.Errorf("this node's WAL has transaction %s of %s followed by transaction %s: LSNs of the origin node were used twice",
 				r.last, r.gap.Origin, tx.OriginLSN),
-			Hint: "compare the survivors by hand and rebuild the node that is behind",
+			Hint: "compare the rows of the surviving nodes by hand, and rebuild the node that is behind",
 		}
 	}
 	r.last, r.newest = tx.OriginLSN, max(r.newest, r.tx.time)
@@ -435,6 +435,6 @@ func (r *replay) malformed(format string, args ...any) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "stream_malformed", Node: r.gap.Source,
 		Err:  fmt.Errorf(format, args...),
-		Hint: "the source sends a version of pgoutput that Healer does not support: check its version",
+		Hint: "the server sends a version of the pgoutput protocol that Healer does not support: check its PostgreSQL version",
 	}
 }

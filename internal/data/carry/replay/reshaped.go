@@ -96,8 +96,8 @@ func (l *backlogPass) reshape(ctx context.Context, f *relation) error {
 	case m.unclear() != nil:
 		return &topology.Fault{
 			Code: MigrationUnclear, Node: l.gap.Source,
-			Err:  fmt.Errorf("table %s was altered while %s lacked changes of it: %w", now.Rel.Table, l.node, m.unclear()),
-			Hint: "give the table its old columns on " + l.node + " until the link has caught up",
+			Err:  fmt.Errorf("table %s was altered before %s had applied all earlier changes to it: %w", now.Rel.Table, l.node, m.unclear()),
+			Hint: "restore the table's old columns on " + l.node + " until the subscription has caught up",
 		}
 	}
 	f.named = m.forTarget()

@@ -100,10 +100,10 @@ func (r *replay) change(b *apply.Table, m *wal.Change) (*apply.Change, []byte, e
 	if m.Kind != wal.MsgInsert && !b.Updates {
 		return nil, nil, r.stop("no_usable_key", b,
 			"make the table's primary key its replica identity on every node",
-			"rows are changed, but old rows do not include the key %q", b.KeyColumns())
+			"cannot replay an UPDATE or DELETE: the replica identity does not include the key %q", b.KeyColumns())
 	}
 	if b.Whole && m.Kind != wal.MsgInsert && m.OldKind != 'O' {
-		return nil, nil, r.malformed("an old row of table %s is not whole", b.Rel.Table)
+		return nil, nil, r.malformed("an UPDATE or DELETE on table %s does not include the whole old row", b.Rel.Table)
 	}
 	var hasNew, hasOld bool
 	if m.New != nil {

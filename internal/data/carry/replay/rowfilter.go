@@ -67,7 +67,7 @@ func (s *Sieve) passes(ctx context.Context, c *apply.Change) (bool, error) {
 			params[i] = append([]byte{}, d.Text...)
 		case wal.DatumUnchanged:
 			if name := c.Table.Rel.Columns[i].Name; strings.Contains(filter, name) {
-				return false, s.fault(c, filter, fmt.Errorf("the log does not have the unchanged value of column %q", name))
+				return false, s.fault(c, filter, fmt.Errorf("the WAL does not contain the value of column %q, which the UPDATE left unchanged", name))
 			}
 		}
 	}
@@ -103,7 +103,7 @@ func (s *Sieve) statement(ctx context.Context, c *apply.Change, filter string) (
 // so that it is retried.
 func (s *Sieve) fault(c *apply.Change, filter string, err error) error {
 	if s.conn.IsClosed() {
-		return fmt.Errorf("row filter on %s: %w", s.node, err)
+		return fmt.Errorf("evaluate the publication's row filter on %s: %w", s.node, err)
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "filter_failed", Node: s.node,

@@ -110,10 +110,10 @@ func (a *commitTimestampCheck) close(ctx context.Context, g Gap, last topology.L
 		if !known && len(a.earlier) > 0 { // only the newest is certainly in the gap
 			a.earlier = []committed{slices.MaxFunc(a.earlier, func(x, y committed) int { return int(x.xid - y.xid) })}
 		}
-		return false, a.explain(ctx, g, a.earlier, "its slot is past them")
+		return false, a.explain(ctx, g, a.earlier, "the replication slot has already advanced past them")
 	case len(a.earlier) > 0:
 		a.earlier = slices.DeleteFunc(a.earlier, func(c committed) bool { return a.seen.has(uint32(c.xid)) }) //nolint:gosec // ids have 32 bits
-		return true, a.explain(ctx, g, a.earlier, "its slot is past them")
+		return true, a.explain(ctx, g, a.earlier, "the replication slot has already advanced past them")
 	case a.first == 0 || !a.strict:
 		return false, nil
 	}
@@ -156,8 +156,8 @@ func (a *commitTimestampCheck) explain(ctx context.Context, g Gap, left []commit
 	oldest := slices.MinFunc(left, func(x, y committed) int { return int(x.at - y.at) })
 	return &topology.Fault{
 		Class: topology.Permanent, Code: MissingTransactions, Node: g.Source,
-		Hint: "healer recovery run --failed " + g.Origin + " --rows --dry-run shows how the rows can be carried in place of the transactions",
-		Err: fmt.Errorf("%s has %d transactions of %s that %s lacks and that its log does not show, the first of %s: %s",
+		Hint: "healer recovery run --failed " + g.Origin + " --rows --dry-run shows how to copy the affected rows instead of replaying the transactions",
+		Err: fmt.Errorf("%s has %d transactions of %s that %s lacks, but they cannot be decoded from its WAL (the first was committed at %s): %s",
 			g.Source, len(left), g.Origin, a.session.Target.Node, keyset.Time(oldest.at).Format(time.RFC3339Nano), why),
 	}
 }

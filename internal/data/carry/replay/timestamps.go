@@ -65,7 +65,7 @@ func (b Books) open(ctx context.Context, g Gap) (*commitTimestamps, error) {
 	}
 	originAge, all := got[1], got[2]
 	if len(originAge) == 0 {
-		return nil, out.wrap(fmt.Errorf("there is no origin %s", g.SourceOrigin))
+		return nil, out.wrap(fmt.Errorf("replication origin %s does not exist", g.SourceOrigin))
 	}
 	var id int64
 	if err := db.Numbers(originAge[0], &id, &out.next, &out.originAge); err != nil {
@@ -76,7 +76,7 @@ func (b Books) open(ctx context.Context, g Gap) (*commitTimestamps, error) {
 }
 
 func (b *commitTimestamps) wrap(err error) error {
-	return fmt.Errorf("commit timestamps of %s: %w", b.node, err)
+	return fmt.Errorf("read the commit timestamps of %s: %w", b.node, err)
 }
 
 // originAgeSQL selects a replication origin's id, the next transaction id, and the age of the replication origin in transaction

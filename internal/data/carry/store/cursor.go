@@ -36,7 +36,7 @@ func oldestSegment(dir string) (int, error) {
 		}
 	}
 	if oldest < 0 {
-		return 0, damaged("%s has no segment", dir)
+		return 0, damaged("directory %s has no segment file", dir)
 	}
 	return oldest, nil
 }
@@ -56,7 +56,7 @@ func (c *cursor) seek(to position) (err error) {
 	}
 	c.position = to
 	if len(c.data) < segmentSize || !c.enter(to.offset) || to.skip > len(c.records) {
-		return damaged("%s is missing, or is not as it was written", path)
+		return damaged("file %s is missing, or has changed since it was written", path)
 	}
 	c.skip = to.skip
 	return nil

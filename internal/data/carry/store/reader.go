@@ -64,7 +64,7 @@ func (r *reader) begin(segment int) error {
 	}
 	first, err := r.ahead.next()
 	if err != nil || first[0] != kindFirst || lsn(first[1:]) > r.applied {
-		return damaged("the segments before %s are missing", segmentPath(r.ahead.dir, segment))
+		return damaged("the segment files before %s are missing", segmentPath(r.ahead.dir, segment))
 	}
 	return nil
 }
@@ -140,7 +140,7 @@ func (r *reader) emitBlock(at position, aborted []uint32) error {
 		}
 	}
 	if errors.Is(err, io.EOF) {
-		return damaged("%s has a transaction without an end", r.behind.dir)
+		return damaged("%s has an incomplete transaction", r.behind.dir)
 	}
 	return err
 }

@@ -24,7 +24,7 @@ type Gate interface {
 }
 
 // ErrMissing is the error for a write that was attempted without a gate.
-var ErrMissing = errors.New("no gate admits this write")
+var ErrMissing = errors.New("internal error: a write was attempted without the check that permits repairs")
 
 // Of returns g or, if g is nil, a gate that refuses everything. Forgetting to set the gate must not bypass it.
 func Of(g Gate) Gate {

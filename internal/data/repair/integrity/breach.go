@@ -39,16 +39,16 @@ func (b Breach) Of(c *Constraint) bool { return b.Table == c.Table.Name && b.Con
 // Problem says what is wrong with the rows.
 func (b Breach) Problem() string {
 	how := map[Kind]string{
-		ForeignKey: "have no parent in " + b.Parent.String(), Unique: "have the same values as others", Exclusion: "conflict with others",
+		ForeignKey: "have no parent in " + b.Parent.String(), Unique: "have the same values as other rows", Exclusion: "conflict with other rows",
 	}
-	return fmt.Sprintf("rows of %s %s, against %s %s", b.Table, how[b.Kind], b.Kind, b.Constraint)
+	return fmt.Sprintf("rows of %s %s, which violates %s %s", b.Table, how[b.Kind], b.Kind, b.Constraint)
 }
 
 // Remedy says how to fix the rows. It leaves the choice to the operator, because nothing shows which of two writes was the
 // wrong one.
 func (b Breach) Remedy() string {
 	if b.Kind == ForeignKey {
-		return "on one node, insert the missing rows of " + b.Parent.String() + " again, or delete their children or give them another parent"
+		return "on one node, insert the missing rows of " + b.Parent.String() + " again, or delete or update the rows that reference them"
 	}
 	return "on one node, change or delete the rows that are wrong"
 }

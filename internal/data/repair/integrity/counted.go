@@ -42,9 +42,9 @@ func (g *Guard) CountedTwice(ctx context.Context, conn *pgconn.PgConn, pairs []N
 		named := slices.IndexFunc(differing, func(c string) bool { return slices.Contains(naming, c) && p.A[c] != nil && p.B[c] != nil })
 		switch {
 		case named >= 0:
-			why[i] = fmt.Sprintf("they differ in %s, which is unique", differing[named])
+			why[i] = fmt.Sprintf("they differ in the unique column %s", differing[named])
 		case len(differing) > 0 && inSeries[i]:
-			why[i] = fmt.Sprintf("they differ in %s, and their %s is the next of a series", strings.Join(differing, ", "), g.key[at].Name)
+			why[i] = fmt.Sprintf("they differ in %s, and their %s looks like the next number from a counter", strings.Join(differing, ", "), g.key[at].Name)
 		}
 	}
 	return why, err

@@ -63,7 +63,7 @@ func ConfirmMissing(ctx context.Context, conn *pgconn.PgConn, node string, t *sc
 	got, err := db.AskAll(ctx, conn, db.Statement{SQL: "BEGIN"}, db.Statement{SQL: "SET LOCAL enable_hashjoin = on"},
 		hiddenRow(t, key, keys), db.Statement{SQL: "ROLLBACK"})
 	if err != nil {
-		return nil, fmt.Errorf("look for rows of %s that its index hides: %w", t.Name, err)
+		return nil, fmt.Errorf("check whether the index of %s misses rows: %w", t.Name, err)
 	}
 	state.scans++
 	if len(got[2]) == 0 {
@@ -73,7 +73,7 @@ func ConfirmMissing(ctx context.Context, conn *pgconn.PgConn, node string, t *sc
 	state.damage = &topology.Fault{
 		Class: topology.Permanent, Code: IndexCorrupt, Node: node,
 		Hint: "on " + node + ": REINDEX TABLE " + t.SQL() + ", and check the other indexes with pg_amcheck",
-		Err: fmt.Errorf("the index of %s does not find the row (%s), which is there, so no row counts as missing on that node",
+		Err: fmt.Errorf("an index of %s is corrupt: it does not find the existing row (%s), so Healer treats no row of the table as missing on this node",
 			t.Name, strings.Join(new(keyset.Table).KeyOf(got[2][0]), ", ")),
 	}
 	return state.damage, nil

@@ -52,10 +52,10 @@ func (v *Violation) Error() string {
 		return " with (" + strings.Join(columns, ", ") + ")=(" + strings.Join(v.values, ", ") + ")"
 	}
 	if v.Referenced {
-		return fmt.Sprintf("on %s, rows of %s%s would lose their parent (foreign key %s): delete them or give them another one first",
+		return fmt.Sprintf("on %s, rows of %s%s would lose their parent (foreign key %s): first delete them, or give them another parent row",
 			v.Node, v.Key.Child.Name, with(v.Key.ChildColumns), v.Key.Name)
 	}
-	return fmt.Sprintf("on %s, the row would lack its parent in %s%s (foreign key %s): repair or insert that first",
+	return fmt.Sprintf("on %s, the row would lack its parent in %s%s (foreign key %s): first repair or insert the parent row",
 		v.Node, v.Key.Parent.Name, with(v.Key.ParentColumns), v.Key.Name)
 }
 

@@ -15,7 +15,7 @@ func TestAnUnsavedDropIsHeld(t *testing.T) {
 	orders := control.NewStore(nil, func([]control.Entry) error { return nil })
 	g := ForAgent(new(config.Defaults()), nil, nil, Agent{Name: "n1", DataDir: t.TempDir(), Control: orders, Held: func(topology.HeldRepair) {}})
 	admit := func(what string) error { return g.Begin(Purpose{}).AdmitUnsaved(what, "it is too large") }
-	if err := admit("column public.t.a"); !permit.Withheld(err) || len(g.Held()) != 1 || !strings.HasPrefix(g.Held()[0].Remedy, "to drop it for good") {
+	if err := admit("column public.t.a"); !permit.Withheld(err) || len(g.Held()) != 1 || !strings.HasPrefix(g.Held()[0].Remedy, "to drop it permanently") {
 		t.Fatalf("%v; held are %v", err, g.Held())
 	}
 	approval, err := g.Approval(g.Held()[0].ID, time.Now())

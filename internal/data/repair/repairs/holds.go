@@ -55,7 +55,7 @@ func (g *Gate) hold(of scope, h permit.Hold, refusal *topology.Fault) error {
 	}
 	e, err := g.agent.Control.Set(e, time.Now())
 	if err != nil {
-		return fmt.Errorf("%s, which cannot be recorded: %w", why, err)
+		return fmt.Errorf("%s, but the request for approval cannot be recorded: %w", why, err)
 	}
 	g.agent.Held(heldOf(e))
 	return refusal
@@ -67,9 +67,9 @@ func heldOf(e control.Entry) topology.HeldRepair {
 	if p.Node != "" { // --repair is refused while the subscriptions to a node are disabled
 		look = "healer verify lists the rows"
 	}
-	remedy := look + "; to let it go on"
+	remedy := look + "; to let the repair continue"
 	if strings.HasPrefix(e.Reason, notSaved) {
-		remedy = "to drop it for good"
+		remedy = "to drop it permanently"
 	}
 	return topology.HeldRepair{ID: p.ID, Node: p.Node, Since: e.At, Why: e.Reason, Remedy: remedy + ": healer repairs approve " + p.ID}
 }
@@ -100,11 +100,11 @@ func ApprovalOf(h topology.HeldRepair, now time.Time) control.Entry {
 }
 
 // Approved is the message that confirms an approval.
-const Approved = "approved: the repair goes on, and saves what it replaces"
+const Approved = "approved: the repair continues, and saves the rows that it replaces"
 
 // NotHeld returns the error for approving a repair that is not waiting.
 func NotHeld(id string) error {
-	return &topology.Fault{Code: "repair_unknown", Hint: "healer repairs list shows what waits", Err: fmt.Errorf("no repair %q waits for approval", id)}
+	return &topology.Fault{Code: "repair_unknown", Hint: "healer repairs list shows the repairs that wait for approval", Err: fmt.Errorf("no repair %q waits for approval", id)}
 }
 
 // TableEqual is called when a table was found equal. It ends the holds and approvals for the table's continuous and scheduled

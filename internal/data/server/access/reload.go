@@ -81,8 +81,8 @@ func reload(ctx context.Context, s *postgres.Server, conn *pgx.Conn) (loaded tim
 func voidReload(node string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: codeVoid, Node: node,
-		Err:  errors.New("the server applies no reload, because postgresql.conf or a file that it includes has an error"),
-		Hint: "correct the line that this shows to a superuser on " + node + ": SELECT sourcefile, sourceline, error FROM pg_file_settings WHERE error IS NOT NULL",
+		Err:  errors.New("the server cannot reload its configuration, because postgresql.conf or a file that it includes has an error"),
+		Hint: "find the line as a superuser on " + node + ", and correct it: SELECT sourcefile, sourceline, error FROM pg_file_settings WHERE error IS NOT NULL",
 	}
 }
 

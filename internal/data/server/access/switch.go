@@ -199,7 +199,7 @@ func (w *Switch) arrive(g glance, v view, value string) error {
 	case v.fixed || again:
 		return &topology.Fault{
 			Class: topology.Permanent, Code: codeUnset, Node: w.server.Name(),
-			Err:  fmt.Errorf("%s stays %s after a reload: the server's command line outranks postgresql.conf, or another program sets it back", setting, v.value),
+			Err:  fmt.Errorf("%s is still %s after a reload: either the server's command line overrides postgresql.conf, or another program sets it back", setting, v.value),
 			Hint: "remove the setting from the command line and restart the server, or stop that program",
 		}
 	}
@@ -213,7 +213,7 @@ func (w *Switch) overridden(g glance, value string) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: codeUnset, Node: w.server.Name(),
-		Err:  fmt.Errorf("%s cannot be turned %s: the database has its own value, which outranks postgresql.conf", setting, value),
+		Err:  fmt.Errorf("%s cannot be turned %s: the database has its own value, which overrides postgresql.conf", setting, value),
 		Hint: fmt.Sprintf("on %s: BEGIN READ WRITE; ALTER DATABASE %s RESET %[3]s; ALTER ROLE ALL RESET %[3]s; COMMIT", w.server.Name(), postgres.Ident(w.server.Database()), setting),
 	}
 }

@@ -81,8 +81,8 @@ func endWaits(ctx context.Context, s *postgres.Server) error {
 	if err != nil || len(pids) == 0 {
 		return err
 	}
-	return topology.Faultf(topology.Permanent, "quorum_unset", `the sessions %v would be told "committed" without a confirmation, `+
-		"and Healer's role may not end them: end them as a superuser, with pg_terminate_backend", pids)
+	return topology.Faultf(topology.Permanent, "quorum_unset", "sessions %v would report a successful commit that no other node has confirmed, "+
+		"and Healer's role may not terminate them: do so as a superuser, with pg_terminate_backend", pids)
 }
 
 // stillWaiting returns the sessions whose commit began before the given time and does not finish within confirmedWithin.
@@ -130,7 +130,7 @@ func StandbyNamesOwned(ctx context.Context, s *postgres.Server, strangers []stri
 	if ours, err := SetsStandbyNames(ctx, s); ours || err != nil {
 		return "", err
 	}
-	return "it lists " + strings.Join(strangers, ", ") + ", which is no subscription of the mesh", nil
+	return "it lists " + strings.Join(strangers, ", ") + ", which is not a subscription of this cluster", nil
 }
 
 // SynchronousCommit returns the server-wide synchronous_commit; empty if a setting for the database or for Healer's role hides

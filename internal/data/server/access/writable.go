@@ -24,7 +24,7 @@ const (
 )
 
 // ErrNotElected is in the transient fault of a Writable that has changed nothing, because the node is no longer elected.
-var ErrNotElected = errors.New("the server is not made writable, because the node is no longer elected")
+var ErrNotElected = errors.New("the server was not made writable, because the node is no longer the elected primary")
 
 // Writable returns nil once new sessions can write. Call it regularly: it opens the server again after a crash or after somebody
 // has closed it, and terminates the sessions that would stay read-only. gone are the process IDs of those that have ended since the

@@ -66,8 +66,8 @@ func ParseAuthors(got Rows, node string, names map[string]string) (map[uint32]st
 		if other, taken := authors[id]; taken && other != author {
 			return nil, &topology.Fault{
 				Class: topology.Permanent, Code: "origin_ambiguous", Node: node,
-				Err:  fmt.Errorf("id %d in its commits stands for node %s, and for replication origin %d", id, author, id),
-				Hint: "drop that replication origin, or rename the node: the id is a hash of its name",
+				Err:  fmt.Errorf("origin ID %d in this node's commits is ambiguous: it stands both for node %s and for replication origin %d", id, author, id),
+				Hint: "drop that replication origin, or rename the node: its ID is a hash of its name",
 			}
 		}
 		authors[id] = author

@@ -33,11 +33,11 @@ type Server interface {
 
 var (
 	// ErrNoSlot is in the error about a node on which no slot of Healer's keeps any WAL.
-	ErrNoSlot = errors.New("no slot of Healer's keeps its log")
+	ErrNoSlot = errors.New("the node has no history slot, so its recent WAL cannot be read")
 	// ErrNoPublication is in the error about a node whose WAL cannot be decoded.
-	ErrNoPublication = errors.New("no publication or replication set is old enough to decode its log")
+	ErrNoPublication = errors.New("no publication or replication set is old enough to decode the node's WAL")
 
-	errMoved = errors.New("the slot was moved or dropped while it was copied")
+	errMoved = errors.New("the replication slot was advanced or dropped while it was being copied")
 )
 
 const (
@@ -61,7 +61,7 @@ func Open(e Engine, server Server, node string) evidence.OpenLog {
 			}
 		}
 		if err != nil {
-			return evidence.Log{}, fmt.Errorf("read the history of %s: %w", node, err)
+			return evidence.Log{}, fmt.Errorf("read the recent WAL of %s: %w", node, err)
 		}
 		return log, nil
 	}
@@ -106,7 +106,7 @@ func (r reader) open(ctx context.Context, from topology.LSN) (evidence.Log, erro
 		return evidence.Log{}, err
 	}
 	if len(t.Readable) == 0 {
-		return evidence.Log{}, fmt.Errorf("%w: run its agent, which makes one", ErrNoSlot)
+		return evidence.Log{}, fmt.Errorf("%w: start the node's agent, which creates the slot", ErrNoSlot)
 	}
 	var log evidence.Log
 	for _, s := range starts(t, from) {

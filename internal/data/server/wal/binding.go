@@ -41,8 +41,8 @@ func Bind(node string, rel *Relation, tab *schema.Table) (*Binding, error) {
 		}
 	}
 	if tab == nil {
-		return nil, stop("table_missing", "create the table as it is on the other nodes, then run the recovery again",
-			"is not here, but the gap has changes of it")
+		return nil, stop("table_missing", "create the table with the same definition as on the other nodes, then run the recovery again",
+			"does not exist on this node, but the transactions to replay change it")
 	}
 	b := &Binding{Rel: rel, Tab: tab}
 	for _, c := range rel.Columns {
@@ -51,15 +51,15 @@ func Bind(node string, rel *Relation, tab *schema.Table) (*Binding, error) {
 			col, ok = schema.Column{Name: c.Name, Type: "text", Generated: true}, true
 		}
 		if !ok {
-			return nil, stop("column_missing", "finish the migration on all survivors, or add the column as it is on the others; then run the recovery again",
-				"has no column %q, but the gap has values for it", c.Name)
+			return nil, stop("column_missing", "finish the migration on all survivors, or add the column as it is defined on the others; then run the recovery again",
+				"has no column %q, but the transactions to replay have values for it", c.Name)
 		}
 		b.Columns = append(b.Columns, col)
 	}
 	if !b.ChooseKey() && !b.chooseRow() {
 		return nil, stop("no_usable_key",
 			"give the table a primary key (not deferrable) that is part of its replica identity on every node",
-			"has no unique index by which a row of the gap can be found")
+			"has no unique index by which to find the rows that the replayed transactions change")
 	}
 	return b, nil
 }

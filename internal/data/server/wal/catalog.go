@@ -144,7 +144,7 @@ func (c *Catalog) identify(ctx context.Context, attrs []attribute, p *Present) e
 		}
 		found, ok = align(columns, attrs)
 		if !ok {
-			p.Unclear = errors.Join(fmt.Errorf("its columns were %q and are %q now, and nothing shows which is which", p.Rel.Names(), p.Columns), err)
+			p.Unclear = errors.Join(fmt.Errorf("its columns were %q and are now %q, and the old ones cannot be matched to the new ones", p.Rel.Names(), p.Columns), err)
 			return nil
 		}
 	}

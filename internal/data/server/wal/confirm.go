@@ -46,7 +46,7 @@ func Confirm(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions, near 
 	opts.silence, opts.confirms = confirmSilence, true
 	w := &walsender{opts: opts, conn: conn}
 	if err := w.prepare(ctx); err != nil {
-		return fmt.Errorf("prepare the stream of slot %s of %s: %w", opts.Slot, opts.Node, err)
+		return fmt.Errorf("prepare to stream from replication slot %s on %s: %w", opts.Slot, opts.Node, err)
 	}
 	if err := w.stream(ctx, 0); err != nil {
 		return err
@@ -61,7 +61,7 @@ func Confirm(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions, near 
 	reading.Go(func() { cancel(c.read(ctx)) })
 	cancel(c.store(ctx, sink))
 	reading.Wait()
-	return fmt.Errorf("stream of %s: %w", opts.Node, context.Cause(ctx))
+	return fmt.Errorf("replication stream from %s: %w", opts.Node, context.Cause(ctx))
 }
 
 // Vouch reports a server's WAL as flushed up to an LSN, without storing any of it, until ctx ends. The caller must know that no
@@ -205,7 +205,7 @@ func (c *confirmer) store(ctx context.Context, sink Sink) error {
 			c.unanswered.Add(1)
 		}
 		if c.unanswered.Load() > int64(silenceTimeout/keepaliveAfter) {
-			return topology.Faultf(topology.Transient, "source_silent", "no message for %s", silenceTimeout)
+			return topology.Faultf(topology.Transient, "source_silent", "the server has sent nothing for %s", silenceTimeout)
 		}
 		for batch = c.take(batch); batch.next < len(batch.ends); batch.next++ {
 			if err := sink.Append(batch.message()); err != nil {

@@ -125,10 +125,10 @@ func (w *walsender) readSlot(ctx context.Context) (now slotState, err error) {
 	got, err := w.conn.Exec(ctx, `SELECT catalog_xmin, restart_lsn, pg_catalog.pg_current_wal_flush_lsn(), `+oldestSQL+`
 FROM pg_catalog.pg_replication_slots WHERE restart_lsn IS NOT NULL AND slot_name = `+db.QuoteLiteral(w.opts.Slot)).ReadAll()
 	if err == nil && len(got[0].Rows) == 0 {
-		err = errors.New("it has lost its WAL")
+		err = errors.New("the slot is gone, or the WAL that it needs has been removed")
 	}
 	if err != nil {
-		return now, fmt.Errorf("slot %s of %s: %w", w.opts.Slot, w.opts.Node, err)
+		return now, fmt.Errorf("replication slot %s on %s: %w", w.opts.Slot, w.opts.Node, err)
 	}
 	slot := got[0].Rows[0]
 	restart, badRestart := topology.ParseLSN(string(slot[1]))
@@ -158,7 +158,7 @@ func (r *receiver) fetch(ctx context.Context, until topology.LSN) error {
 	_, err := r.from.conn.CopyTo(ctx, &copyWriter{take: func(message []byte) error { return r.queue(ctx, message) }}, fmt.Sprintf(`COPY (SELECT data FROM pg_catalog.pg_logical_slot_get_binary_changes(%s, '%s', NULL,
 	'proto_version', '1', 'publication_names', %s)) TO STDOUT (FORMAT binary)`, db.QuoteLiteral(opts.Slot), until, db.QuoteLiteral(quoteIdents(opts.Publications))))
 	if err != nil {
-		return fmt.Errorf("stream of %s: %w", opts.Node, err)
+		return fmt.Errorf("replication stream from %s: %w", opts.Node, err)
 	}
 	return nil
 }
@@ -183,7 +183,7 @@ func (c *copyWriter) Write(row []byte) (int, error) {
 	}
 	value := w.take(int(w.uint32("value length")), "value")
 	if w.err == nil && len(w.b) > 0 {
-		w.err = errors.New("more than a row in one message")
+		w.err = errors.New("one message contains more than one row")
 	}
 	if w.err != nil {
 		return 0, fmt.Errorf("COPY: %w", w.err)

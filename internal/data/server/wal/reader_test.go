@@ -74,9 +74,9 @@ func TestChangesKnowTheirTransactionAndTable(t *testing.T) {
 func TestChangesThatDoNotFitEndTheReading(t *testing.T) {
 	t.Parallel()
 	for want, messages := range map[string][]Message{
-		"not described":             {insert(1)},
-		"another number of columns": {describe("t"), insert(2)},
-		"does not follow":           {{Kind: MsgOrigin}},
+		"without a Relation message":          {insert(1)},
+		"not have the same number of columns": {describe("t"), insert(2)},
+		"does not directly follow":            {{Kind: MsgOrigin}},
 	} {
 		var last error
 		for _, last = range NewReader(&script{messages}).Changes(t.Context()) {

@@ -102,7 +102,7 @@ func (r *receiver) run(ctx context.Context) error {
 				}
 				continue
 			}
-			return fmt.Errorf("stream of %s: %w", r.from.opts.Node, err)
+			return fmt.Errorf("replication stream from %s: %w", r.from.opts.Node, err)
 		}
 		r.gotMessage = true
 		if err := r.handle(ctx, msg); err != nil {
@@ -165,7 +165,7 @@ func (r *receiver) requestKeepalive() error {
 	if silent := time.Since(r.lastMessage); silent > r.from.opts.silence {
 		return &topology.Fault{
 			Class: topology.Transient, Code: "source_silent", Node: r.from.opts.Node,
-			Err: fmt.Errorf("no message on the stream for %s", silent.Round(time.Second)),
+			Err: fmt.Errorf("the server has sent nothing for %s", silent.Round(time.Second)),
 		}
 	}
 	r.deadline = time.Time{}
@@ -178,13 +178,13 @@ func (r *receiver) handle(ctx context.Context, msg pgproto3.BackendMessage) erro
 	switch msg := msg.(type) {
 	case *pgproto3.CopyData:
 		if err := r.copyData(ctx, msg.Data); err != nil {
-			return fmt.Errorf("stream of %s: %w", r.from.opts.Node, err)
+			return fmt.Errorf("replication stream from %s: %w", r.from.opts.Node, err)
 		}
 		return nil
 	case *pgproto3.ErrorResponse:
-		return fmt.Errorf("stream of %s: %w", r.from.opts.Node, pgconn.ErrorResponseToPgError(msg))
+		return fmt.Errorf("replication stream from %s: %w", r.from.opts.Node, pgconn.ErrorResponseToPgError(msg))
 	case *pgproto3.CopyDone:
-		return fmt.Errorf("stream of %s: %w", r.from.opts.Node, io.ErrUnexpectedEOF)
+		return fmt.Errorf("replication stream from %s: %w", r.from.opts.Node, io.ErrUnexpectedEOF)
 	default: // notices, parameter changes
 		return nil
 	}
@@ -301,7 +301,7 @@ func (r *receiver) newChunk() {
 func (r *receiver) status(replyRequested bool) error {
 	r.lastStatus = time.Now()
 	if err := sendStatus(r.from.conn, r.received, 0, replyRequested); err != nil {
-		return fmt.Errorf("stream of %s: %w", r.from.opts.Node, err)
+		return fmt.Errorf("replication stream from %s: %w", r.from.opts.Node, err)
 	}
 	return nil
 }

@@ -271,7 +271,7 @@ func (d *Decoder) Decode(b []byte) (Message, error) {
 		m.RelID = w.uint32("relation id")
 		m.OldKind = w.byte("row marker")
 		if w.err == nil && m.OldKind != 'K' && m.OldKind != 'O' {
-			w.err = fmt.Errorf("row marker %q where K or O is due", m.OldKind)
+			w.err = fmt.Errorf("row marker is %q, expected K or O", m.OldKind)
 		}
 		m.Old = w.tuple(d.oldBuf)
 	case MsgTruncate:
@@ -295,7 +295,7 @@ func (d *Decoder) Decode(b []byte) (Message, error) {
 
 func (w *wire) expectNew(mark byte) {
 	if w.err == nil && mark != 'N' {
-		w.err = fmt.Errorf("row marker %q where N is due", mark)
+		w.err = fmt.Errorf("row marker is %q, expected N", mark)
 	}
 }
 

@@ -80,7 +80,7 @@ func (l Likeness) Difference(a, b integrity.Row) string {
 		return "they differ in " + strings.Join(differing, ", ")
 	}
 	if at := slices.IndexFunc(l.counted, func(name string) bool { return a[name] != nil && equal(name) }); at >= 0 {
-		return fmt.Sprintf("a sequence has given both the same %s", l.counted[at])
+		return fmt.Sprintf("a sequence gave both rows the same %s", l.counted[at])
 	}
 	return ""
 }

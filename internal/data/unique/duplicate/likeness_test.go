@@ -26,7 +26,7 @@ func TestWhichRowsAreOneThing(t *testing.T) {
 		{name: "a code", keyName: "k", keyType: "text", want: "they differ in k"},
 		{name: "the key of its owner", keyName: "k", keyType: "int8", outgoing: owner, want: "they differ in k"},
 		{name: "an empty text and NULL", keyName: "k", keyType: "int8", note: []byte{}, want: "they differ in note"},
-		{name: "one number of a sequence", keyName: "k", keyType: "int8", counted: []string{"v"}, want: "a sequence has given both the same v"},
+		{name: "one number of a sequence", keyName: "k", keyType: "int8", counted: []string{"v"}, want: "a sequence gave both rows the same v"},
 	} {
 		tab := &schema.Table{Columns: []schema.Column{
 			{Name: c.keyName, BuiltinType: c.keyType}, {Name: "v", BuiltinType: "int4"}, {Name: "note", BuiltinType: "text"}, {Name: "made", BuiltinType: "timestamptz"},

@@ -72,7 +72,7 @@ func (p *party) lock(ctx context.Context, queue bool) error {
 		return p.wrap(err)
 	}
 	return &topology.Fault{
-		Class: topology.Conflict, Code: "lock_held", Node: p.Name, Err: errors.New("another session is settling duplicates"),
+		Class: topology.Conflict, Code: "lock_held", Node: p.Name, Err: errors.New("another session is resolving duplicates"),
 	}
 }
 
@@ -80,7 +80,7 @@ func (p *party) wrap(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("look at duplicates on %s: %w", p.Name, err)
+	return fmt.Errorf("examine duplicates on %s: %w", p.Name, err)
 }
 
 // table returns one of the node's tables. Its key is nil if the node lacks the table, or a key on these columns.

@@ -35,7 +35,7 @@ func (l *Backlog) sides(ctx context.Context, b *wal.Binding) (sides, error) {
 		case p.Name == l.provider || p.Name == l.node:
 			return nil, &topology.Fault{
 				Code: "key_differs", Node: p.Name, Hint: "give the table the same primary key on every node",
-				Err: fmt.Errorf("it has no table %s with the key %q", b.Rel.Table, b.KeyColumns()),
+				Err: fmt.Errorf("this node has no table %s with the key %q", b.Rel.Table, b.KeyColumns()),
 			}
 		}
 	}
@@ -106,7 +106,7 @@ func (l *Backlog) decideKey(b *wal.Binding, key keyset.Key, row map[string]confl
 	return l.decideBetween(in, here, func() string {
 		what := fmt.Sprintf("%s and %s have different rows of %s with %s", l.provider, l.node, b.Rel.Table, keyText(b.KeyColumns(), key))
 		if named.doubt != "" {
-			what += " that look like two things (" + named.doubt + "; if the key always names one, list the table in conflicts.merge)"
+			what += " that look like unrelated records (" + named.doubt + "; if equal keys always mean the same record, list the table in conflicts.merge)"
 		}
 		return what
 	})
@@ -286,18 +286,18 @@ const KeepBoth = "to keep both, give one of the rows another value on the node t
 
 // OrChoose returns the second half of a remedy: how to choose the rows of one node instead.
 func OrChoose(node string) string {
-	return "; or choose whose rows stay: healer link heal --keep " + node + " --dry-run"
+	return "; or choose the node whose rows to keep: healer link heal --keep " + node + " --dry-run"
 }
 
 // because explains why an operator is asked. home is the node whose row would lose.
 func because(ask conflict.Question, loser conflict.Rival, home string) string {
 	switch ask {
 	case conflict.AskPolicy:
-		return "recovery.conflicts is stop"
+		return "recovery.conflicts is set to stop"
 	case conflict.AskReferenced:
-		return fmt.Sprintf("rows of %s reference that of %s, which would go", loser.Referrer, home)
+		return fmt.Sprintf("rows of %s reference the row from %s, which would be deleted", loser.Referrer, home)
 	default:
-		return "nothing shows which is the later one"
+		return "nothing shows which row was written later"
 	}
 }
 

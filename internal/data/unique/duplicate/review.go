@@ -328,10 +328,10 @@ func Referenced(incoming []schema.ForeignKey, key []string, from, to integrity.R
 		for _, name := range f.ParentColumns {
 			switch _, stored := from[name]; {
 			case f.Period, !stored:
-				return nil, fmt.Errorf("rows of %s cannot be given another parent by foreign key %s", f.Child.Name, f.Name)
+				return nil, fmt.Errorf("foreign key %s does not allow Healer to point rows of %s to another parent row", f.Name, f.Child.Name)
 			case slices.Contains(key, name), from[name] == nil:
 			case to[name] == nil:
-				return nil, fmt.Errorf("the row that would stay has no %s, which rows of %s refer to", name, f.Child.Name)
+				return nil, fmt.Errorf("the row that would be kept has NULL in column %s, which rows of %s reference", name, f.Child.Name)
 			case out == nil:
 				out = map[string][2]string{}
 				fallthrough

@@ -88,7 +88,7 @@ func (p *pass) oneThing(ctx context.Context, c child, index []string, row integr
 		t.likeness = &likeness
 	}
 	if why := t.likeness.Difference(c.repointed, row); why != "" {
-		return distinctRows{fmt.Errorf("two rows would have the same (%s), and %s", strings.Join(index, ", "), why)}
+		return distinctRows{fmt.Errorf("two rows would have the same value of (%s), and %s", strings.Join(index, ", "), why)}
 	}
 	return nil
 }

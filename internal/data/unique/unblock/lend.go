@@ -44,7 +44,7 @@ func Lend(ctx context.Context, to bykey.Peer, author string, lent []LentRow) (er
 			return s.Wrap(err)
 		}
 		if tab == nil {
-			return fmt.Errorf("table %s is not on %s", row.Table, to.Node)
+			return fmt.Errorf("table %s does not exist on %s", row.Table, to.Node)
 		}
 		demanded, err := demandedColumns(ctx, s, tab)
 		if err != nil {

@@ -27,8 +27,8 @@ func (r Request) notAtRest() *topology.Fault {
 	}
 	if why := topology.WhyAhead(compared); why != "" {
 		return &topology.Fault{
-			Class: topology.Conflict, Code: "node_fenced", Hint: "wait until the node is taken back: healer status",
-			Err: errors.New("nothing is repaired while " + why),
+			Class: topology.Conflict, Code: "node_fenced", Hint: "wait until all nodes replicate directly from each other again: healer status",
+			Err: errors.New("no rows are repaired while " + why),
 		}
 	}
 	return nil
@@ -51,7 +51,7 @@ func (r Request) recovering(n topology.NodeState) *topology.Fault {
 		}
 		return &topology.Fault{
 			Class: topology.Conflict, Code: "recovery_running", Node: n.Name, Hint: hint,
-			Err: fmt.Errorf("nothing is repaired while the recovery of %s is under way", g.Origin),
+			Err: fmt.Errorf("no rows are repaired while the recovery of %s is under way", g.Origin),
 		}
 	}
 	return nil
@@ -70,8 +70,8 @@ func (r Request) disconnected(n topology.NodeState) *topology.Fault {
 		if slices.Contains(r.Among, f.Origin) {
 			return &topology.Fault{
 				Class: topology.Conflict, Code: "node_fenced", Node: n.Name,
-				Hint: "wait until " + f.Origin + " is taken back, or leave it out with --between",
-				Err:  fmt.Errorf("nothing is repaired while %s is fenced off", f.Origin),
+				Hint: "wait until " + f.Origin + " has rejoined, or leave it out with --between",
+				Err:  fmt.Errorf("no rows are repaired while %s is fenced off (the subscription to it is disabled)", f.Origin),
 			}
 		}
 	}

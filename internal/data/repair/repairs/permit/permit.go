@@ -106,7 +106,7 @@ func Decide(r Request) (Hold, *topology.Fault) {
 	case r.Limited() && slices.Contains(r.Held, Large), r.TableRows < r.Needs():
 		return Large, refusal(CodeHeld, "", "a repair would overwrite or delete more than %d%% of the rows of %s, and waits for approval", r.Percent, r.Table)
 	case r.Work == Drift && r.Orders.Policy.Mode == planner.ModeAdvise && len(r.Approved) == 0:
-		return Advised, refusal(CodeHeld, "", "in mode advise the repair of %s waits for approval", r.Table)
+		return Advised, refusal(CodeHeld, "", "the repair of %s waits for approval, because the agents run in mode advise", r.Table)
 	}
 	return "", nil
 }
@@ -135,7 +135,7 @@ func (r Request) forbidden() *topology.Fault {
 	case !r.Automatic:
 		return nil
 	case r.Orders.Policy.Mode == planner.ModeObserve:
-		return refusal(CodeObserve, "healer verify --repair --dry-run shows what a repair would do", "in mode observe agents repair no rows")
+		return refusal(CodeObserve, "healer verify --repair --dry-run shows what a repair would do", "agents repair no rows, because they run in mode observe")
 	case r.Work != Drift && (r.Work != Unblock || r.Begun):
 		return nil
 	case slices.Contains(r.Orders.Paused, ""):
@@ -146,7 +146,7 @@ func (r Request) forbidden() *topology.Fault {
 			return refusal(CodePaused, "healer resume --node "+node, "no rows are repaired while healing of %s is paused", node)
 		}
 		if slices.Contains(r.Orders.Policy.Maintenance, node) {
-			return refusal(CodeMaintenance, "wait until it ends: healer status", "no rows are repaired while %s is under maintenance", node)
+			return refusal(CodeMaintenance, "wait until the maintenance ends: healer status", "no rows are repaired while %s is under maintenance", node)
 		}
 	}
 	return nil

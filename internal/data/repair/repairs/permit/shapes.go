@@ -26,7 +26,8 @@ func (r Request) changing() *topology.Fault {
 	seen := map[string]first{}
 	for _, s := range r.Shapes {
 		if slices.ContainsFunc(s.Awaits, func(node string) bool { return slices.Contains(r.Among, node) }) {
-			return r.changes(s.Node, "wait until the deployment has ended, or run healer schema sync", "a deployment has not finished its values on "+s.Node)
+			return r.changes(s.Node, "wait until the migration has finished, or run healer schema sync", "a migration has not finished synchronizing the values of a column on "+
+				s.Node)
 		}
 		for _, c := range s.Columns {
 			if other, has := seen[c.Name]; !has {
@@ -41,5 +42,5 @@ func (r Request) changing() *topology.Fault {
 }
 
 func (r Request) changes(node, hint, why string) *topology.Fault {
-	return &topology.Fault{Class: topology.Conflict, Code: CodeChanging, Node: node, Hint: hint, Err: fmt.Errorf("%s is not repaired while %s", r.Table, why)}
+	return &topology.Fault{Class: topology.Conflict, Code: CodeChanging, Node: node, Hint: hint, Err: fmt.Errorf("table %s is not repaired while %s", r.Table, why)}
 }

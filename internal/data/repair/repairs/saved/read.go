@@ -156,7 +156,7 @@ func (f *File) walk(visit func(batch, body) error) (topology.Repair, error) {
 	return h.Repair, err
 }
 
-var errEnd = errors.New("no further batch is complete")
+var errEnd = errors.New("the file has no further complete batch of rows")
 
 // next visits the batch at an offset, and returns the offset of the following batch.
 func (f *File) next(file *os.File, at int64, visit func(batch, body) error) (int64, error) {
@@ -200,6 +200,6 @@ func (f *File) line(file *os.File, at int64, into any) (int64, error) {
 func (f *File) damaged(at int64) error {
 	return &topology.Fault{
 		Code: "repair_damaged", Err: fmt.Errorf("%s is damaged after byte %d", f.path, at),
-		Hint: "restore it from a backup; a copy that is cut off at that byte has the versions before it",
+		Hint: "restore the file from a backup, or truncate a copy of it at that byte to read the rows saved before the damage",
 	}
 }

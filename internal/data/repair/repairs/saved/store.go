@@ -87,7 +87,7 @@ func (s *Store) reserve(more int64, isNew bool) error {
 	if s.used+more > s.MaxBytes {
 		return &topology.Fault{
 			Code: "repairs_full", Hint: "raise repairs.max_bytes, or move files that you no longer need out of that directory",
-			Err: fmt.Errorf("rows stay as they are, because they cannot be saved: %s has %d bytes, %d more are needed, and repairs.max_bytes is %d",
+			Err: fmt.Errorf("no rows are repaired, because their old versions cannot be saved: %s has %d bytes, %d more are needed, and repairs.max_bytes is %d",
 				s.Dir, s.used, more, s.MaxBytes),
 		}
 	}
@@ -97,8 +97,8 @@ func (s *Store) reserve(more int64, isNew bool) error {
 
 func unsaved(err error) error {
 	return &topology.Fault{
-		Code: "repair_not_saved", Hint: "make room there, and let this user write; a command saves under $XDG_STATE_HOME if that is set",
-		Err: fmt.Errorf("rows stay as they are, because they cannot be saved: %w", err),
+		Code: "repair_not_saved", Hint: "free space in that directory, and let this user write to it; a command run by hand saves under $XDG_STATE_HOME if that is set",
+		Err: fmt.Errorf("no rows are repaired, because their old versions cannot be saved: %w", err),
 	}
 }
 
