@@ -33,7 +33,7 @@ func (r *run) announcePlan(p planner.Plan) {
 	if p.Fenced {
 		b, err := json.Marshal(data)
 		if err != nil {
-			r.log.Error("plan is not published", "err", err)
+			r.log.Error("cannot publish the event with the plan", "err", err)
 			return
 		}
 		detail = events.Hash(string(b))
@@ -281,7 +281,7 @@ func (r *run) publish(k events.Kind, data any, detail ...string) {
 		err = r.cfg.Publisher.Publish(e)
 	}
 	if err != nil {
-		r.log.Error("event is not published", "kind", k, "err", err)
+		r.log.Error("cannot publish an event", "kind", k, "err", err)
 	}
 }
 

@@ -64,7 +64,7 @@ func entryEvent(cluster string, e Entry) (events.Event, error) {
 		case e.Plan != nil:
 			e.Plan = nil
 		default:
-			return events.Event{}, fmt.Errorf("journal entry %d of run %s has %d bytes", e.Seq, e.Run, len(b))
+			return events.Event{}, fmt.Errorf("journal entry %d of run %s is too large to publish (%d bytes)", e.Seq, e.Run, len(b))
 		}
 	}
 }
@@ -73,7 +73,7 @@ func entryEvent(cluster string, e Entry) (events.Event, error) {
 func EntryFrom(e events.Event) (Entry, error) {
 	var entry Entry
 	if e.Kind() != events.JournalEntry {
-		return entry, fmt.Errorf("event %s is no entry of a journal", e.Kind())
+		return entry, fmt.Errorf("event %s is not a journal entry", e.Kind())
 	}
 	if err := json.Unmarshal(e.Data, &entry); err != nil {
 		return entry, fmt.Errorf("data of event %s: %w", e.ID, err)

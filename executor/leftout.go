@@ -50,7 +50,7 @@ func Unverified(left []events.LeftOut) error {
 	}
 	return &topology.Fault{
 		Code: left[0].Reason, Node: left[0].Node, Hint: left[0].Remedy,
-		Err: fmt.Errorf("not verified: %w", errors.New(strings.Join(why, "; "))),
+		Err: fmt.Errorf("the recovery is not verified: %w", errors.New(strings.Join(why, "; "))),
 	}
 }
 

@@ -213,16 +213,16 @@ func (r *run) observe(ctx context.Context, p planner.Plan) (StepState, Result, e
 		return "", Result{}, f
 	}
 	if next.ID != p.ID {
-		return "", Result{}, topology.Faultf(topology.Permanent, CodeWrongPlan, "the new plan is %s, not %s", next.ID, p.ID)
+		return "", Result{}, topology.Faultf(topology.Permanent, CodeWrongPlan, "the plan changed during the run: its ID is now %s instead of %s", next.ID, p.ID)
 	}
 	if !next.Fenced && !newFences(p, next) {
-		return "", Result{}, topology.Faultf(topology.Transient, CodeNotFenced, "a survivor that was fenced is not any more")
+		return "", Result{}, topology.Faultf(topology.Transient, CodeNotFenced, "a subscription to the failed node that Healer had disabled is no longer disabled")
 	}
 	r.mu.Lock()
 	r.next = &next
 	r.mu.Unlock()
 	return StepDone, Result{
-		Evidence: fmt.Sprintf("watermark %s on %s, %d laggards", next.Watermark, next.Source, len(next.Lanes)),
+		Evidence: fmt.Sprintf("highest applied LSN is %s, on %s; nodes behind: %d", next.Watermark, next.Source, len(next.Lanes)),
 	}, nil
 }
 
@@ -261,7 +261,8 @@ func (r *run) adoptNewPlan() {
 		delete(r.out, s.ID)
 		if r.rounds >= maxRounds {
 			o.State = StepFailed
-			o.Err = topology.Faultf(topology.Transient, CodeNotFenced, "new survivors turned up %d times", r.rounds)
+			o.Err = topology.Faultf(topology.Transient, CodeNotFenced,
+				"the plan was remade %d times, and each time another node was still replicating from the failed node", r.rounds)
 			r.out[s.ID] = o
 		}
 	}

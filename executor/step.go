@@ -61,7 +61,7 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	}
 	done, evidence, err := h.Check(ctx, p, s)
 	if err != nil {
-		return "", Result{}, fmt.Errorf("check: %w", err)
+		return "", Result{}, fmt.Errorf("check whether the step is already done: %w", err)
 	}
 	if done {
 		return StepAlready, Result{Evidence: evidence}, nil
@@ -86,11 +86,11 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	done, evidence, err = h.Check(ctx, p, s)
 	switch {
 	case err != nil:
-		return "", res, fmt.Errorf("check afterwards: %w", err)
+		return "", res, fmt.Errorf("check the result of the step: %w", err)
 	case !done:
 		return "", res, &topology.Fault{
 			Class: topology.Transient, Code: CodeNotDone, Node: s.Node,
-			Err: fmt.Errorf("%s is not done although it succeeded: %s", s.Kind, evidence),
+			Err: fmt.Errorf("step %s ran without an error, but its result is not visible on the server: %s", s.Kind, evidence),
 		}
 	}
 	return StepDone, res, nil
@@ -158,13 +158,13 @@ func (r *run) lostOf(p planner.Plan, s planner.Step) *topology.Fault {
 	lost := r.cfg.Lost()
 	for _, n := range r.rules.actsOn(p, s) {
 		if slices.Contains(lost, n) {
-			hint := "nothing to do: a new plan is made without it"
+			hint := "no action needed: Healer makes a new plan without that node"
 			if r.rules.joinsAnew {
-				hint = "it begins anew once " + n + " is back"
+				hint = "the run starts again when " + n + " is back"
 			}
 			return &topology.Fault{
 				Class: topology.Transient, Code: CodeNodeLost, Node: n, Hint: hint,
-				Err: fmt.Errorf("%s was judged lost during step %s", n, s.Kind),
+				Err: fmt.Errorf("%s was declared failed during step %s", n, s.Kind),
 			}
 		}
 	}
@@ -238,7 +238,7 @@ func classifyFailure(parent, step context.Context, s planner.Step, last error) (
 	case step.Err() != nil && codeOf(last) != CodeNodeLost:
 		return StepFailed, &topology.Fault{
 			Class: topology.Transient, Code: CodeDeadline, Node: s.Node, Hint: hintOf(last),
-			Err: fmt.Errorf("%s did not succeed within its deadline: %w", s.Kind, last),
+			Err: fmt.Errorf("step %s timed out: %w", s.Kind, last),
 		}
 	default:
 		return StepFailed, last

@@ -28,7 +28,7 @@ func (m member) checkPrerequisites() *Refusal {
 	}
 	for _, n := range m.obs.Nodes {
 		if b, blocked := n.Blocked(); blocked {
-			return refuse(NodeNotReady, n.Name, "on "+n.Name+": "+b.Remedy, "%s cannot take part: %s (%s)", n.Name, b.Detail, b.Code)
+			return refuse(NodeNotReady, n.Name, "on "+n.Name+": "+b.Remedy, "%s is not ready: %s (%s)", n.Name, b.Detail, b.Code)
 		}
 	}
 	return nil
@@ -38,7 +38,7 @@ func (m member) checkPrerequisites() *Refusal {
 func (m member) checkDistinctDatabase() *Refusal {
 	for _, n := range m.others {
 		if m.Identity.Known() && n.Identity == m.Identity && n.Database == m.Database {
-			return refuse(NotNew, m.Name, "correct its DSN", "the DSN of %s leads to the database of %s", m.Name, n.Name)
+			return refuse(NotNew, m.Name, "correct its DSN", "the DSN of %s points to the database of %s", m.Name, n.Name)
 		}
 	}
 	return nil
@@ -63,8 +63,8 @@ func (m member) checkNeverJoined() *Refusal {
 	for _, n := range m.others {
 		_, to := m.From(n.Name)
 		if _, back := n.From(m.Name); to || back || slices.Contains(marked(n), m.Name) {
-			return refuse(NotNew, m.Name, "see what it lacks: healer doctor; or replace its rows: "+rebuild(m.NodeState),
-				"%s is no new node: it is already linked with %s", m.Name, n.Name)
+			return refuse(NotNew, m.Name, "run healer doctor to see what it lacks; or replace its data: "+rebuild(m.NodeState),
+				"%s is not a new node: replication is already set up between it and %s", m.Name, n.Name)
 		}
 	}
 	return nil
@@ -75,14 +75,14 @@ func (m member) checkFullMesh() *Refusal {
 	for _, n := range m.others {
 		for _, p := range m.others {
 			if m.obs.Barred(p.Name, topology.BarRebuild) {
-				return refuse(RebuildUnfinished, p.Name, "let that command end, or run it again", "%s is being added or rebuilt, and not complete yet", p.Name).wait(true)
+				return refuse(RebuildUnfinished, p.Name, "wait for that command to finish, or run it again", "%s is still being added or rebuilt", p.Name).wait(true)
 			}
 			if refusal := checkBars(p, m.others); refusal != nil {
 				return refusal
 			}
 			if _, reads := n.From(p.Name); !reads && p.Name != n.Name {
-				return refuse(NoSource, n.Name, "put one new node at a time into the file; healer doctor names a missing subscription",
-					"the other nodes are no complete mesh: %s does not read from %s", n.Name, p.Name)
+				return refuse(NoSource, n.Name, "add only one new node at a time to the configuration file; healer doctor names any missing subscription",
+					"the existing nodes must all subscribe to each other, but %s does not subscribe to %s", n.Name, p.Name)
 			}
 		}
 	}

@@ -111,10 +111,10 @@ func backlogHeld(node string, with []topology.NodeState) *Refusal {
 			case !reads || sub.Enabled || sub.Halted:
 			case sub.TakenOver(): // nobody else may enable it
 				return refuse(ComparisonWaits, node, "healer status",
-					"the rows that were written while %s was away are to be compared, and link %s -> %s is being healed", node, from.Name, to.Name).wait(true)
+					"cannot compare the rows written while %s was down or lagging until link %s -> %s has been repaired", node, from.Name, to.Name).wait(true)
 			default:
 				return refuse(ComparisonWaits, node, fmt.Sprintf("on %s: %s", to.Name, sub.Enable),
-					"the rows that were written while %s was away are to be compared, and subscription %s of %s is disabled", node, sub.Name, to.Name).wait(true)
+					"cannot compare the rows written while %s was down or lagging, because subscription %s on %s is disabled", node, sub.Name, to.Name).wait(true)
 			}
 		}
 	}

@@ -28,7 +28,7 @@ func toCompare(node string, read []topology.NodeState) string {
 			return "all rows"
 		}
 	}
-	return "the rows in question"
+	return "the affected rows"
 }
 
 // compareWith plans the pending comparisons with a node that has rejoined. All gaps must be closed first, so that a laggard
@@ -41,12 +41,15 @@ func compareWith(p Plan, subject topology.NodeState, t Trigger, read []topology.
 		return p, nil
 	}
 	if open := cmp.Or(whyProgressDiffers(with, t.Lost), topology.WhyAhead(with)); open != "" {
-		return p, refuse(ComparisonWaits, subject.Name, "see the refusal of the recovery in: healer status",
-			"the rows of the gap of %s are to be compared with %s, and another recovery comes first: %s", strings.Join(pending, ", "), subject.Name, open).wait(true)
+		return p, refuse(ComparisonWaits, subject.Name, "healer status shows what that recovery is waiting for",
+			"the rows affected by the recovery of %s cannot be compared with %s until another recovery has finished: %s",
+			strings.Join(pending, ", "), subject.Name, open).wait(true)
 	}
 	if origin, found := unsubscribed(subject, pending, with); found {
-		return p, refuse(ComparisonWaits, subject.Name, "once "+origin+" is back, make the subscription: healer doctor has the statement. Or take it out of the cluster: healer node drop "+origin+" --dry-run",
-			"the rows of the gap of %s are to be compared with %s, which does not subscribe to %s: it has not received what that has deleted", strings.Join(pending, ", "), subject.Name, origin).wait(true)
+		return p, refuse(ComparisonWaits, subject.Name, "once "+origin+" is back, create the subscription with the statement that healer doctor prints. "+
+			"Or remove "+origin+" from the cluster: healer node drop "+origin+" --dry-run",
+			"the rows affected by the recovery of %s cannot be compared with %s: it does not subscribe to %s, so it may still have rows that %[3]s deleted",
+			strings.Join(pending, ", "), subject.Name, origin).wait(true)
 	}
 	if held := backlogHeld(subject.Name, with); held != nil {
 		return p, held
@@ -109,7 +112,7 @@ func whyProgressDiffers(with []topology.NodeState, lost []string) string {
 	off := slices.Clone(lost)
 	for _, n := range with {
 		for _, g := range n.Gaps {
-			return fmt.Sprintf("a gap of %s is open on %s", g.Origin, n.Name)
+			return fmt.Sprintf("the recovery of %s is unfinished on %s", g.Origin, n.Name)
 		}
 		for _, fence := range n.Fences {
 			off = append(off, fence.Origin)
@@ -123,15 +126,15 @@ func whyProgressDiffers(with []topology.NodeState, lost []string) string {
 			switch {
 			case !reads:
 			case sub.Enabled && slices.Contains(lost, origin):
-				return fmt.Sprintf("%s is not fenced off from %s yet", n.Name, origin)
+				return fmt.Sprintf("the subscription of %s to %s is not disabled yet", n.Name, origin)
 			case sub.Enabled && term.Exposed(topology.Observation{Nodes: with}, n.Name, origin):
-				return fmt.Sprintf("%s may receive what %s committed after its term as the primary, until %[2]s has rejoined", n.Name, origin)
+				return fmt.Sprintf("until %[2]s has rejoined, %[1]s may receive transactions that %[2]s committed after it was replaced as the primary", n.Name, origin)
 			case !sub.Enabled:
 				at = append(at, sub.Progress)
 			}
 		}
 		if len(slices.Compact(at)) > 1 {
-			return fmt.Sprintf("not all have applied the same of %s", origin)
+			return fmt.Sprintf("the nodes have not all applied the same transactions from %s", origin)
 		}
 	}
 	return ""

@@ -169,7 +169,7 @@ func (w World) plan(t Trigger, acts bool) (Plan, *Refusal, Reading) {
 		return w.consider(t, pol, acts)
 	default:
 		changed := *refusal
-		changed.Why += "; it was approved when it was another plan, and is made anew: " + p.Summary()
+		changed.Why += "; the plan has changed since it was approved, and is now: " + p.Summary()
 		return p, &changed, ""
 	}
 }
@@ -229,7 +229,8 @@ func leftovers(t Trigger, obs topology.Observation) (release []Leftover, kept st
 			out.Carried = sub.Progress
 		}
 		if out.Carried != 0 && t.Kind == Recovery {
-			parts = append(parts, fmt.Sprintf("%s has (%s, %s] of (%s, %s], not compared yet, and keeps its mark for the next run",
+			parts = append(parts, fmt.Sprintf("%s has applied LSN range (%s, %s] out of (%s, %s]; "+
+				"those rows are not compared yet, so the recovery stays recorded there as unfinished",
 				n.Name, gap.From, sub.Progress, gap.From, gap.To))
 			continue
 		}

@@ -11,7 +11,9 @@ import (
 // a lost node. The plan is empty if none are left.
 func makeDrop(p Plan, t Trigger, obs topology.Observation, _ Policy) (Plan, *Refusal) {
 	m := memberOf(t, obs)
-	healed := func() *Refusal { return m.checkRecovered("give up what is listed with --force") }
+	healed := func() *Refusal {
+		return m.checkRecovered("use --force to drop the node anyway, and accept the losses listed")
+	}
 	if refusal := firstRefusal(m.checkDown, m.checkMajority, healed); refusal != nil {
 		return p, refusal
 	}
@@ -25,11 +27,11 @@ func makeDrop(p Plan, t Trigger, obs topology.Observation, _ Policy) (Plan, *Ref
 		}
 	}
 	if len(p.Removes) > 0 {
-		p.then(StepCheck, "", "", "%s is still lost, and the plan still holds", p.Node)
+		p.then(StepCheck, "", "", "%s is still down, and the plan is still valid", p.Node)
 	}
 	for _, s := range p.Survivors {
 		if slices.ContainsFunc(p.Removes, func(o Object) bool { return o.Node == s }) {
-			p.then(StepRemove, s, "", "%s has no slot, subscription or mark for %s", s, p.Node)
+			p.then(StepRemove, s, "", "%s has no slot, subscription or Healer record for %s", s, p.Node)
 		}
 	}
 	return p, nil
@@ -38,12 +40,13 @@ func makeDrop(p Plan, t Trigger, obs topology.Observation, _ Policy) (Plan, *Ref
 // checkDown refuses a node whose server answers, or that any agent considers up.
 func (m member) checkDown() *Refusal {
 	if m.Reachable {
-		return refuse(NodeAlive, m.Name, "stop the server for good first; to empty and fill it again: healer node rebuild "+m.Name+" --dry-run",
-			"%s answers: a live node is not dropped", m.Name)
+		return refuse(NodeAlive, m.Name, "stop the server permanently first; to replace its data instead: healer node rebuild "+m.Name+" --dry-run",
+			"cannot drop %s, because its server is still running", m.Name)
 	}
 	for _, agent := range slices.Sorted(maps.Keys(m.t.Asked.Verdicts)) {
 		if s := m.t.Asked.Verdicts[agent]; s != StateFailed && s != StateLeft && agent != m.Name {
-			return refuse(NodeAlive, m.Name, "wait until the agents agree: healer node list", "the agent of %s judges %s %s", agent, m.Name, s).wait(true)
+			return refuse(NodeAlive, m.Name, "wait until all agents have declared it failed: healer node list",
+				"the agent of %s has not declared %s failed: it reports the state %s", agent, m.Name, s).wait(true)
 		}
 	}
 	return nil

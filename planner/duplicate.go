@@ -17,21 +17,21 @@ func planDuplicates(p Plan, t Trigger, obs topology.Observation, pol Policy) (Pl
 	p.Survivors = slices.DeleteFunc(p.Survivors, func(node string) bool { return len(fencedOff(node, obs)) > 0 })
 	for _, end := range endsOf(p.Links) {
 		if !slices.Contains(p.Survivors, end) {
-			return p, refuse(NodeNotReady, end, "healer status", "%s cannot be healed until %s is taken back", p.linkNames(), end).wait(true)
+			return p, refuse(NodeNotReady, end, "healer status", "%s cannot be repaired until %s has rejoined", p.linkNames(), end).wait(true)
 		}
 	}
 	if len(p.Links) == 0 {
 		return planMarkedDuplicates(p, pol)
 	}
 	if p.Links[0].Cause.Kind == topology.CauseApplyError {
-		p.then(StepSettle, p.Node, "", "Healer has applied the transactions that the apply workers could not, each as a whole")
+		p.then(StepSettle, p.Node, "", "Healer has applied the transactions at which the apply workers failed, each atomically")
 		return p, nil
 	}
 	stays := "the later one"
 	if t.Asked.Keep != "" {
-		stays = "that of " + t.Asked.Keep
+		stays = "the one from " + t.Asked.Keep
 	}
-	p.then(StepSettle, p.Node, "", "every waiting transaction is applied; of two rows that collide %s stays on all nodes, and the other is saved", stays)
+	p.then(StepSettle, p.Node, "", "every pending transaction is applied; where two rows collide, %s is kept on all nodes, and a copy of the other is saved", stays)
 	return p, nil
 }
 
@@ -40,10 +40,11 @@ func planDuplicates(p Plan, t Trigger, obs topology.Observation, pol Policy) (Pl
 func planMarkedDuplicates(p Plan, pol Policy) (Plan, *Refusal) {
 	for _, node := range p.Survivors {
 		if slices.Contains(pol.Maintenance, node) {
-			return p, refuse(Maintained, node, "healer node maintenance "+node+" --end", "duplicate rows are to be settled, but %s is in maintenance", node).wait(true)
+			return p, refuse(Maintained, node, "healer node maintenance "+node+" --end", "duplicate rows cannot be resolved while %s is in maintenance", node).wait(true)
 		}
 	}
-	p.then(StepSettle, p.Node, "", "of two rows with one unique value one stays on all nodes with the children of both, and the other is saved; or a person is asked")
+	p.then(StepSettle, p.Node, "", "where two rows have the same unique value, one is kept on all nodes and gets the child rows of both, "+
+		"and a copy of the other is saved; or an operator is asked to choose")
 	return p, nil
 }
 

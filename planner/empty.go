@@ -33,8 +33,8 @@ func (w World) planEmptyRebuild(t Trigger, refused *Refusal) (*Readmission, Read
 	r := &Readmission{Trigger: t}
 	r.Plan, r.Refusal = w.Plan(t)
 	if after := w.Orders.Policy.RebuildAfter; r.Refusal == nil && w.Now.Before(since.Add(after)) { // somebody may be about to restore it
-		r.Refusal = refuse(FoundEmpty, t.Node, "nothing; to keep them from it: healer pause --node "+t.Node,
-			"the database of %s is empty, and agents rebuild it if it stays so for %s", t.Node, after).wait(true)
+		r.Refusal = refuse(FoundEmpty, t.Node, "no action needed; to prevent the rebuild: healer pause --node "+t.Node,
+			"the database on %s is empty; agents will rebuild the node if it stays empty for %s", t.Node, after).wait(true)
 	}
 	return r, ""
 }

@@ -35,36 +35,38 @@ func Explain(p Plan) string {
 		fmt.Fprintf(&b, "survivors: %s\n", strings.Join(p.Survivors, ", "))
 	}
 	if len(p.Survivors) == 1 && len(p.Left) == 0 && len(p.Lanes) == 0 && p.Kind == Recovery {
-		fmt.Fprintf(&b, "%s alone reads from %s: nothing to carry, and the server that returns as %s is checked first\n", p.Survivors[0], p.Node, p.Node)
+		fmt.Fprintf(&b, "only %s subscribes to %s: there is nothing to replay, and the server that returns as %s is checked before it rejoins", p.Survivors[0], p.Node, p.Node)
 	}
 	if len(p.Absent) > 0 {
-		fmt.Fprintf(&b, "not answering, healed later: %s\n", strings.Join(p.Absent, ", "))
+		fmt.Fprintf(&b, "not answering, will be healed later: %s", strings.Join(p.Absent, ", "))
 	}
 	if len(p.Unsettled) > 0 {
-		fmt.Fprintf(&b, "also lost, and not fenced off yet: %s; if it proves to be up, its deletions may still arrive, so the gaps stay marked and are compared once more\n",
+		fmt.Fprintf(&b, "also failed, but its subscribers are not stopped yet: %s; if it turns out to be up, its deletions may still arrive, "+
+			"so this recovery stays open and the rows are compared once more",
 			strings.Join(p.Unsettled, ", "))
 	}
 	if text := p.UnsentText(p.Node); text != "" {
 		fmt.Fprintf(&b, "%s\n", text)
 	}
 	if !p.Fenced {
-		b.WriteString("an estimate until every survivor is fenced:\n")
+		b.WriteString("estimated, until every surviving node has stopped replicating from the failed node:\n")
 	}
 	if p.Watermark > 0 {
-		fmt.Fprintf(&b, "watermark: %s\n", p.Watermark)
+		fmt.Fprintf(&b, "highest applied LSN: %s\n", p.Watermark)
 	}
 	if p.Source != "" {
 		fmt.Fprintf(&b, "source: %s\n", p.Source)
 	}
 	for _, l := range p.Lanes {
 		if l.Rows {
-			fmt.Fprintf(&b, "gap: %s gets what it lacks of (%s, %s] from %s as ROWS, NOT TRANSACTIONS: no log has them any more\n", l.Target, l.From, l.To, l.Source)
+			fmt.Fprintf(&b, "gap: %s gets the missing changes in (%s, %s] from %s as ROWS, NOT TRANSACTIONS: their WAL is no longer available\n",
+				l.Target, l.From, l.To, l.Source)
 			continue
 		}
-		fmt.Fprintf(&b, "gap: %s gets (%s, %s] from %s, slot %s, clone %s\n", l.Target, l.From, l.To, l.Source, l.Slot, l.Clone)
+		fmt.Fprintf(&b, "gap: %s gets (%s, %s] from %s, slot %s, copied as %s\n", l.Target, l.From, l.To, l.Source, l.Slot, l.Clone)
 	}
 	if p.Foreseen != nil {
-		fmt.Fprintf(&b, "as things are, nothing can be carried once all are fenced off (%s): %s\n  remedy: %s\n",
+		fmt.Fprintf(&b, "as things stand, the missing transactions cannot be replayed after the subscriptions are disabled (%s): %s\n  remedy: %s\n",
 			p.Foreseen.Reason, p.Foreseen.Why, p.Foreseen.Remedy)
 	}
 	explainRemovals(&b, p)
@@ -85,7 +87,7 @@ func explainRemovals(b *strings.Builder, p Plan) {
 		fmt.Fprintf(b, "removes from %s: %s %s\n", o.Node, o.Kind, o.Name)
 	}
 	for _, o := range p.Idle {
-		fmt.Fprintf(b, "leaves on %s: slot %s, which nobody reads from\n", o.Node, o.Name)
+		fmt.Fprintf(b, "leaves on %s: slot %s, which is inactive\n", o.Node, o.Name)
 	}
 }
 
@@ -117,28 +119,28 @@ func waits(s Step, number map[string]int) string {
 func (p Plan) Summary() string {
 	var parts []string
 	for _, l := range p.Lanes {
-		parts = append(parts, fmt.Sprintf("%s gets (%s, %s] of %s from %s", l.Target, l.From, l.To, p.Node, l.Source))
+		parts = append(parts, fmt.Sprintf("%s gets the transactions of %s in LSN range (%s, %s] from %s", l.Target, p.Node, l.From, l.To, l.Source))
 	}
 	switch {
 	case p.Kind == Link:
 		return "the " + p.title()
 	case p.Kind == Schema:
-		return fmt.Sprintf("the %s is carried to %s", p.title(), strings.Join(p.Survivors, ", "))
+		return fmt.Sprintf("the %s is applied to %s", p.title(), strings.Join(p.Survivors, ", "))
 	case len(parts) > 0:
 		return strings.Join(parts, ", ")
 	case p.Kind == Readmit:
-		return fmt.Sprintf("the rows of %s and %s are merged, and all read from each other again", p.Node, strings.Join(p.Survivors, ", "))
+		return fmt.Sprintf("the rows of %s and %s are reconciled, and replication between them resumes", p.Node, strings.Join(p.Survivors, ", "))
 	case p.Kind == Rebuild:
-		return fmt.Sprintf("%s is filled from %s, and taken back", p.Node, p.Source)
+		return fmt.Sprintf("%s gets a fresh copy of the data from %s, and rejoins", p.Node, p.Source)
 	case p.Kind == Add:
-		return fmt.Sprintf("%s is filled from %s, and linked with %s", p.Node, p.Source, strings.Join(p.Survivors, ", "))
+		return fmt.Sprintf("%s gets a copy of the data from %s, and starts replicating with %s", p.Node, p.Source, strings.Join(p.Survivors, ", "))
 	case p.Kind == Drop:
 		return fmt.Sprintf("%s is removed from %s", p.Node, strings.Join(p.Survivors, ", "))
 	case p.compares():
 		return fmt.Sprintf("all rows of %s and %s are compared, and made equal", p.Node, strings.Join(p.Survivors, ", "))
 	case p.Kind == Rejoin:
-		return fmt.Sprintf("%s read from %s again", strings.Join(p.Survivors, ", "), p.Node)
+		return fmt.Sprintf("replication from %s to %s resumes", p.Node, strings.Join(p.Survivors, ", "))
 	default:
-		return fmt.Sprintf("%s are fenced off from %s, and compared", strings.Join(p.Survivors, ", "), p.Node)
+		return fmt.Sprintf("replication from %s is disabled on %s, and their rows are compared", p.Node, strings.Join(p.Survivors, ", "))
 	}
 }

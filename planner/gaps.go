@@ -53,7 +53,7 @@ func unknownStart(p Plan, target survivor, why *Refusal) *Refusal {
 		return why
 	}
 	return refuse(ProgressUnknown, target.Name, why.Remedy,
-		"%s has applied nothing of %s, nobody remembers up to where it had confirmed, and no slot shows where its gap begins: %s",
+		"cannot tell which transactions %s is missing from %s: it has applied none, and neither an agent nor a slot shows the LSN that it had confirmed: %s",
 		target.Name, p.Node, why.Why)
 }
 
@@ -122,8 +122,8 @@ func planGap(p Plan, ranked []survivor, target survivor, from, to topology.LSN, 
 			}
 		}
 		if first == nil {
-			first = refuse(in.reason, in.node, in.remedy, "%s lacks (%s, %s] of %s, which %s holds, but %s",
-				target.Name, from, to, p.Node, s.Name, in.why)
+			first = refuse(in.reason, in.node, in.remedy, "%s is missing the transactions of %s in LSN range (%s, %s]; %s has applied them, but %s",
+				target.Name, p.Node, from, to, s.Name, in.why)
 		}
 	}
 	if instead != nil {

@@ -71,7 +71,7 @@ func SlotReleases(l GuardLimits, a Absence, slots []topology.Slot, own func(name
 		if !kept && (s.Kind != topology.SlotMesh || (!l.Mesh && !own(s.Name))) {
 			continue
 		}
-		why := fmt.Sprintf("it holds back %d MiB of WAL for %s, which has been lost for %s", s.RetainedBytes>>20, s.To, lost.Round(time.Second))
+		why := fmt.Sprintf("it retains %d MiB of WAL for %s, which has been down for %s", s.RetainedBytes>>20, s.To, lost.Round(time.Second))
 		if l.MaxBytes <= 0 {
 			why += fmt.Sprintf(", and the disk has %d MiB left", l.Disk.FreeBytes>>20)
 		}
@@ -98,7 +98,7 @@ func (w World) nearLimit() (out []SlotRelease) {
 	own, _ := w.Observation.Node(w.Self)
 	for _, s := range own.Slots {
 		if limit := w.Guard.limit(s); s.Kind == topology.SlotMesh && !s.Active && !w.Alive(s.To) && limit > 0 && s.RetainedBytes >= limit/2 {
-			out = append(out, SlotRelease{Slot: s, Why: fmt.Sprintf("it holds back %d MiB of WAL for %s, and the limit is %d MiB", s.RetainedBytes>>20, s.To, limit>>20)})
+			out = append(out, SlotRelease{Slot: s, Why: fmt.Sprintf("it retains %d MiB of WAL for %s, and the limit is %d MiB", s.RetainedBytes>>20, s.To, limit>>20)})
 		}
 	}
 	return out

@@ -48,20 +48,21 @@ func (p Plan) whyLeftOut(n topology.NodeState, obs topology.Observation) (reason
 	case slices.Contains(p.Survivors, n.Name):
 		return "", "", ""
 	case slices.Contains(p.Left, n.Name):
-		return NotAsked, n.Name + " is behind too, and only another node was to be healed",
-			"healer recovery run --failed " + p.Node + " heals all"
+		return NotAsked, n.Name + " is behind too, but the command was limited to another node",
+			"to heal all nodes: healer recovery run --failed " + p.Node
 	case !n.Reachable:
-		return NodeUnreachable, fmt.Sprintf("%s is not judged lost, but it cannot be read (%s): it is healed once it answers", n.Name, n.Problem),
+		return NodeUnreachable, fmt.Sprintf("%s has not been declared failed, but cannot be queried (%s): it will be healed once it answers", n.Name, n.Problem),
 			"see " + n.Name + " in: healer status"
 	case n.InRecovery && p.isStandbyOfSurvivor(n, obs):
 		return "", "", ""
 	case n.InRecovery:
-		return InRecovery, fmt.Sprintf("%s is a standby of a server that takes no part: what its primary has of %s is not known", n.Name, p.Node),
-			"on " + n.Name + ": SELECT pg_promote(), or name its primary in the cluster file"
+		return InRecovery, fmt.Sprintf("%s is a standby of a server that is not part of this recovery, so it is not known which transactions from %s that server has", n.Name, p.Node),
+			"on " + n.Name + ": SELECT pg_promote(), or name its primary in the configuration file"
 	case !reads:
-		return LinkMissing, fmt.Sprintf("%s does not subscribe to %s, and may lack what others have of %s", n.Name, p.Node, p.Node), p.repairRemedy(n.Name, obs)
+		return LinkMissing, fmt.Sprintf("%s does not subscribe to %s, so it may be missing transactions from %s that other nodes have",
+			n.Name, p.Node, p.Node), p.repairRemedy(n.Name, obs)
 	}
-	return Unaccounted, "the plan does not say what becomes of " + n.Name, "healer verify compares the tables of the nodes that are left"
+	return Unaccounted, "the plan does not cover " + n.Name, "run healer verify to compare the tables of the remaining nodes"
 }
 
 // isStandbyOfSurvivor reports whether the node is a physical standby of a survivor, and so gets whatever that survivor has.
@@ -75,7 +76,7 @@ func (p Plan) isStandbyOfSurvivor(standby topology.NodeState, obs topology.Obser
 // names as the source a survivor that subscribes to the node, and so has the node's own rows too.
 func (p Plan) repairRemedy(node string, obs topology.Observation) string {
 	if len(p.Survivors) == 0 {
-		return "healer verify compares the tables of the nodes that are left"
+		return "run healer verify to compare the tables of the remaining nodes"
 	}
 	all := append(slices.Clone(p.Survivors), node)
 	slices.Sort(all)

@@ -63,7 +63,7 @@ func stoppedLink(flows topology.Flows, n topology.NodeState, sub topology.Subscr
 	if sub.TakenOver() {
 		return topology.Flow{
 			Provider: sub.Provider, Subscriber: n.Name, Subscription: sub.Name, State: topology.FlowFailing, Since: f.Since,
-			Cause: topology.Cause{Kind: sub.Takeover.Cause, Detail: "Healer has begun to heal it"},
+			Cause: topology.Cause{Kind: sub.Takeover.Cause, Detail: "Healer has started to repair the link"},
 		}, sub.Takeover.From, true
 	}
 	_, fenced := n.FenceOf(sub.Provider)
@@ -96,7 +96,7 @@ func makeLink(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, *R
 	}
 	cure, known := linkCures()[cause.Kind]
 	if !known {
-		return p, refuse(KindUnknown, t.Node, cause.Remedy, "Healer has no plan for a link that is stopped by %s", cause.Kind)
+		return p, refuse(KindUnknown, t.Node, cause.Remedy, "Healer cannot automatically repair a link that has stopped because of %s", cause.Kind)
 	}
 	p.Fenced = true
 	for _, n := range obs.Nodes {
@@ -107,10 +107,10 @@ func makeLink(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, *R
 	for _, end := range endsOf(t.Links) {
 		n, _ := obs.Node(end)
 		if f, blocked := n.Blocked(); blocked {
-			return p, refuse(NodeNotReady, end, f.Remedy, "%s cannot be healed: %s is not ready: %s", p.linkNames(), end, f.Detail)
+			return p, refuse(NodeNotReady, end, f.Remedy, "%s cannot be repaired: %s is not ready: %s", p.linkNames(), end, f.Detail)
 		}
 		if !slices.Contains(p.Survivors, end) {
-			return p, refuse(NodeNotReady, end, "healer status", "%s cannot be healed until %s takes part again", p.linkNames(), end).wait(true)
+			return p, refuse(NodeNotReady, end, "healer status", "%s cannot be repaired until %s has rejoined", p.linkNames(), end).wait(true)
 		}
 	}
 	return cure.plan(p, t, obs, pol)

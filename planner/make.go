@@ -27,8 +27,8 @@ func Make(t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	}
 	maker, ok := makers[t.Kind]
 	if !ok {
-		return p, refuse(KindUnknown, t.Node, "ask for one of these",
-			"%q is no kind of plan: want recovery, rejoin, readmit, rebuild, add or drop", t.Kind)
+		return p, refuse(KindUnknown, t.Node, "use one of these kinds",
+			"unknown kind of plan %q: expected recovery, rejoin, readmit, rebuild, add or drop", t.Kind)
 	}
 	if _, ok := obs.Node(t.Node); !ok {
 		return p, refuse(NodeUnknown, t.Node, "healer config check shows the nodes",
@@ -37,7 +37,7 @@ func Make(t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	if r := restore.Of(obs); r.Unfinished() && t.Kind != Drop {
 		// Any other plan could carry rows between the restored history and the abandoned one.
 		return p, refuse(restore.Code, r.Node, "if the command was killed, run it again: healer node restore "+r.Node,
-			"all nodes are being restored from %s, and take no writes until that is finished", r.Node).wait(true)
+			"all nodes are being restored from %s, and accept no writes until that is finished", r.Node).wait(true)
 	}
 	made, refusal := maker(p, t, obs, pol)
 	if refusal != nil {
@@ -69,8 +69,10 @@ func (t Trigger) checkNeverSeen(obs topology.Observation, pol Policy) *Refusal {
 		return nil
 	}
 	return refuse(NeverSeen, t.Node,
-		"start "+t.Node+": nothing else is needed; or, if it is gone for good: healer recovery run --failed "+t.Node+", then: healer node drop "+t.Node+" --dry-run",
-		"%s has been down since before any agent ran, so no agent knows which server it was: the others are not fenced off from it automatically, and keep what they have of it until it is back",
+		"start "+t.Node+", and replication resumes by itself; or, if it is gone permanently: healer recovery run --failed "+
+			t.Node+", then: healer node drop "+t.Node+" --dry-run",
+		"%s has been down since before any agent started, so Healer could not verify its identity when it returns; "+
+			"no recovery starts automatically, and the subscriptions to it stay enabled",
 		t.Node).wait(true)
 }
 
@@ -121,13 +123,14 @@ func (pol Policy) permit(p Plan) *Refusal {
 	case pol.Mode == ModeAuto, pol.Mode == ModeAdvise && slices.Contains(pol.Approved, p.ID):
 		return nil
 	case pol.Mode == ModeAdvise && pol.Capped != "":
-		return refuse(ModeAdvises, "", "healer recovery approve "+p.ID+"; for good, add a witness to the cluster file, or set detection.quorum: half",
+		return refuse(ModeAdvises, "", "healer recovery approve "+p.ID+"; to avoid approvals in future, "+
+			"add a witness to the configuration file, or set detection.quorum: half",
 			"%s is planned and waits for an operator's approval: %s", what, pol.Capped).wait(true)
 	case pol.Mode == ModeAdvise:
 		return refuse(ModeAdvises, "", "healer recovery approve "+p.ID,
 			"%s is planned and waits for an operator's approval", what).wait(true)
 	default:
-		return refuse(ModeObserves, "", "set mode: auto in the cluster file and reload the agents",
+		return refuse(ModeObserves, "", "set mode: auto in the configuration file and reload the agents",
 			"%s is planned, but Healer is set to observe only", what)
 	}
 }

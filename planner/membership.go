@@ -81,7 +81,7 @@ func (p *Plan) then(k StepKind, node, target, then string, args ...any) {
 func (m member) checkOthersReachable() *Refusal {
 	for _, n := range m.others {
 		if !n.Reachable {
-			return unanswering(n, "see that the server runs and accepts the DSN")
+			return unanswering(n, "check that the server is running and accepts the DSN")
 		}
 	}
 	return nil
@@ -92,7 +92,7 @@ func (m member) checkOthersReachable() *Refusal {
 func unanswering(n topology.NodeState, remedy string) *Refusal {
 	problem := strings.TrimSpace(n.Problem)
 	problem = strings.TrimSpace(problem[strings.LastIndex(problem, "\n")+1:])
-	return refuse(NodeUnreachable, n.Name, remedy, "%s cannot be read: %s", n.Name, problem).wait(true)
+	return refuse(NodeUnreachable, n.Name, remedy, "%s cannot be queried: %s", n.Name, problem).wait(true)
 }
 
 // checkUsable returns a check that refuses a server which cannot take part. start is the remedy if the server does not answer.
@@ -118,7 +118,7 @@ func (m member) checkMajority() *Refusal {
 		return nil
 	}
 	return refuse(NoMajority, "", "start the other nodes",
-		"%d of %d configured nodes can be read: what destroys something needs the majority", alive, len(m.obs.Nodes)).wait(true)
+		"only %d of %d configured nodes can be queried, and an operation that removes or replaces data needs a majority", alive, len(m.obs.Nodes)).wait(true)
 }
 
 // checkNoOtherRecovery refuses while some other node is fenced (Healer has disabled subscriptions to it), or a gap of it is open.
@@ -126,8 +126,8 @@ func (m member) checkNoOtherRecovery() *Refusal {
 	for _, n := range m.others {
 		for _, origin := range marked(n) {
 			if origin != m.Name && !m.leftPaused(n, origin) {
-				return refuse(RecoveryRunning, n.Name, "wait until "+origin+" is taken back: healer status",
-					"%s is fenced off, or its recovery is under way", origin).wait(true)
+				return refuse(RecoveryRunning, n.Name, "wait until "+origin+" has rejoined: healer status",
+					"replication from %s is disabled, or its recovery is still running", origin).wait(true)
 			}
 		}
 	}
@@ -170,12 +170,12 @@ func (m member) source() (string, *Refusal) {
 		if i < 0 {
 			return n.Name, nil
 		}
-		missing = n.Name + " does not read from " + m.others[i].Name
+		missing = n.Name + " does not replicate from " + m.others[i].Name
 	}
 	if missing == "" {
-		return "", refuse(NodeUnknown, "", "name one of "+strings.Join(m.peers(), ", "), "--from %s: it is not one of the survivors", from)
+		return "", refuse(NodeUnknown, "", "name one of "+strings.Join(m.peers(), ", "), "--from %s: not one of the other nodes of the cluster", from)
 	}
-	return "", refuse(NoSource, "", "healer node list", "no survivor has everything: %s", missing)
+	return "", refuse(NoSource, "", "healer node list", "no node can serve as the source, because the source must replicate from all other nodes: %s", missing)
 }
 
 // whyNotRecovered explains why the node's recovery is not verified, or returns "" if it is. The waived reasons are ignored,
@@ -191,7 +191,7 @@ func (m member) whyNotRecovered(waived ...Reason) string {
 	case r != nil:
 		return r.Why + " (" + r.Remedy + ")"
 	case !p.Empty():
-		return "it is not finished before " + p.Summary()
+		return "this remains to be done: " + p.Summary()
 	}
 	i := slices.IndexFunc(p.LeftOut, func(l events.LeftOut) bool {
 		return !slices.Contains(waived, Reason(l.Reason)) && !m.forgottenBy(l.Node)
@@ -217,8 +217,8 @@ func (m member) checkRecovered(forced string, waived ...Reason) *Refusal {
 	if why == "" || m.t.Asked.Force {
 		return nil
 	}
-	return refuse(NotVerified, m.Name, "let the recovery end, or begin it: healer recovery run --failed "+m.Name+"; or "+forced,
-		"there is no verified recovery of %s: %s", m.Name, why)
+	return refuse(NotVerified, m.Name, "wait for the recovery to finish, or start it: healer recovery run --failed "+m.Name+"; or "+forced,
+		"the recovery of %s has not been completed and verified: %s", m.Name, why)
 }
 
 // slotsOn adds a survivor's slots to the plan. Those that belong to the node or were named by the operator go to Removes.
@@ -237,7 +237,7 @@ func (m member) slotsOn(p *Plan, n topology.NodeState, belongs func(topology.Slo
 // The steps that readmission and rebuild share.
 
 func (p *Plan) check() {
-	p.then(StepCheck, p.Node, "", "no other run takes %s back, the plan still holds, and Healer's role has the privileges", p.Node)
+	p.then(StepCheck, p.Node, "", "no other run is working on %s, the plan is still valid, and Healer's role has the required privileges", p.Node)
 }
 
 func (p *Plan) bar() {
@@ -246,21 +246,21 @@ func (p *Plan) bar() {
 
 func (p *Plan) fenceAll() {
 	for _, s := range p.Survivors {
-		p.then(StepFence, s, "", "%s does not read from %s", s, p.Node)
+		p.then(StepFence, s, "", "%s does not replicate from %s", s, p.Node)
 	}
 }
 
-func (p *Plan) stop() { p.then(StepStop, p.Node, "", "%s reads from no other node", p.Node) }
+func (p *Plan) stop() { p.then(StepStop, p.Node, "", "%s replicates from no other node", p.Node) }
 
 func (p *Plan) sequences() {
-	p.then(StepSequences, p.Node, "", "the sequences of %s are beyond the rows that it has now", p.Node)
+	p.then(StepSequences, p.Node, "", "the sequences on %s are ahead of the values in its tables", p.Node)
 }
 
 func (p *Plan) back() {
-	p.then(StepBack, p.Node, "", "the survivors read from %s, from new slots", p.Node)
+	p.then(StepBack, p.Node, "", "the other nodes replicate from %s, using new slots", p.Node)
 }
 
 func (p *Plan) letIn() {
-	p.then(StepDrain, p.Node, "", "changes pass both ways between %s and each survivor", p.Node)
-	p.then(StepRelease, p.Node, "", "no mark keeps %s out", p.Node)
+	p.then(StepDrain, p.Node, "", "changes replicate in both directions between %s and each other node", p.Node)
+	p.then(StepRelease, p.Node, "", "%s is no longer barred from the cluster", p.Node)
 }

@@ -18,15 +18,15 @@ func (o Part) fits(p Plan, all []survivor) *Refusal {
 	for _, name := range []string{o.Source, o.Target} {
 		if name != "" && !slices.Contains(names, name) {
 			return refuse(NotASurvivor, name, "name one of "+strings.Join(names, ", "),
-				"%s takes no part in the recovery of %s: it is lost or does not read from it", name, p.Node)
+				"%s is not part of the recovery of %s: it has failed too, or does not subscribe to that node", name, p.Node)
 		}
 	}
 	if o.Source == "" || slices.Contains(ahead, o.Source) {
 		return nil
 	}
 	s := all[slices.Index(names, o.Source)]
-	return refuse(SourceBehind, s.Name, "name one that holds all of it as the source: "+strings.Join(ahead, ", "),
-		"%s has applied %s up to %s and the watermark is %s: what lies between cannot be carried from it",
+	return refuse(SourceBehind, s.Name, "choose a source that has all the transactions: "+strings.Join(ahead, ", "),
+		"%s cannot be the source: it has applied the transactions from %s only up to LSN %s, but another node has reached %s",
 		s.Name, p.Node, s.sub.Progress, p.Watermark).wait(!p.Fenced)
 }
 

@@ -76,9 +76,9 @@ func (w World) wentBack(n topology.NodeState, was topology.Identity) bool {
 func (o Orders) withheld(node string) string {
 	switch {
 	case o.Policy.Mode != ModeAuto:
-		return "the mode is not auto"
+		return "`mode` is not set to auto"
 	case slices.Contains(o.Paused, "") || slices.Contains(o.Paused, node):
-		return "healing is paused"
+		return "Healer is paused"
 	case slices.Contains(o.Policy.Maintenance, node):
 		return "it is under maintenance"
 	}

@@ -103,11 +103,11 @@ func (w World) Unproven(node string) bool {
 func (w World) Doubt(node string) (topology.Finding, bool) {
 	c, _ := w.check(node)
 	out := topology.Finding{
-		Code: topology.FindingUnproven, Detail: "it was promoted, and is being checked for lost transactions", Remedy: "wait a few seconds",
+		Code: topology.FindingUnproven, Detail: "the node was promoted, and is being checked for lost transactions", Remedy: "wait a few seconds",
 	}
 	if away := strings.Join(w.Memory[node].Proof.Unasked, " and "); !w.unchecked(node) {
-		out.Detail = "it was promoted, and cannot be checked for lost transactions without " + away
-		out.Remedy = "start " + away + ", or drop a node that is gone for good: healer node drop NODE --dry-run"
+		out.Detail = "the node was promoted, and cannot be checked for lost transactions until Healer can reach " + away
+		out.Remedy = "start " + away + ", or drop a node that is gone permanently: healer node drop NODE --dry-run"
 	}
 	return out, c.Promoted() && w.Unproven(node)
 }

@@ -16,7 +16,7 @@ import (
 //   - No row is written until the survey has found that no operator has to choose between rows.
 func makeReadmit(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	m := memberOf(t, obs)
-	refusal := firstRefusal(m.checkOthersReachable, m.checkUsable("start it first"), m.checkTablesComplete, m.checkSameSystem)
+	refusal := firstRefusal(m.checkOthersReachable, m.checkUsable("start the server first"), m.checkTablesComplete, m.checkSameSystem)
 	if refusal != nil {
 		return p, refusal
 	}
@@ -37,11 +37,11 @@ func makeReadmit(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan,
 	p.bar()
 	p.fenceAll()
 	p.stop()
-	p.then(StepReserve, p.Node, "", "%s gives out no number that a survivor's row has", p.Node)
-	p.then(StepSurvey, p.Node, "", "it is known what differs, and nothing is left for a person to choose")
-	p.then(StepCompare, p.Node, "", "%s has what it lacked, and the survivors what it has written since", p.Node)
+	p.then(StepReserve, p.Node, "", "the sequences on %s generate no value that a row on another node already uses", p.Node)
+	p.then(StepSurvey, p.Node, "", "the differing rows are known, and none needs an operator's decision")
+	p.then(StepCompare, p.Node, "", "%s has the changes that it missed, and the other nodes have the changes that only it had", p.Node)
 	p.sequences()
-	p.then(StepJoin, p.Node, "", "%s reads from the survivors, from new slots", p.Node)
+	p.then(StepJoin, p.Node, "", "%s replicates from the other nodes, using new slots", p.Node)
 	p.back()
 	p.then(StepVerify, p.Node, "", "the rows that were written meanwhile are equal too")
 	p.letIn()
@@ -64,15 +64,15 @@ func (m member) divergence(pol Policy) (string, *Refusal) {
 	case r.Parted():
 		return r.Why, nil
 	case !asked.Force && r != nil && r.Reason == RecoveryUnfinished && !begun(m.obs, m.Name, true):
-		r.Remedy = "wait until agents have done that, or merge the rows now: healer node readmit " + m.Name + " --force --dry-run"
+		r.Remedy = "wait until the agents have done that, or reconcile the rows now: healer node readmit " + m.Name + " --force --dry-run"
 		return "", r
 	case !asked.Force, r != nil && !slices.Contains([]Reason{IdentityUnknown, ComparisonWaits, RecoveryUnfinished}, r.Reason):
 		return "", r
 	case begun(m.obs, m.Name, false):
-		return "", refuse(RecoveryUnfinished, m.Name, "let it end, or give it up: healer recovery cancel ID",
-			"a recovery of %s has an open gap", m.Name).wait(true)
+		return "", refuse(RecoveryUnfinished, m.Name, "wait for it to finish, or cancel it: healer recovery cancel ID",
+			"a recovery of %s is still unfinished", m.Name).wait(true)
 	}
-	return "an operator has asked to merge the rows of " + m.Name + " with the others'", nil
+	return "an operator has asked to reconcile the rows of " + m.Name + " with those of the other nodes", nil
 }
 
 // checkTablesComplete refuses a node with an unfinished rebuild, because its missing rows would be taken for deletions.
@@ -90,7 +90,7 @@ func (m member) checkSameSystem() *Refusal {
 		fence, _ := n.FenceOf(m.Name)
 		if was := fence.Identity; was.Known() && m.Identity.Known() && was.SystemID != m.Identity.SystemID {
 			return refuse(IdentityChanged, m.Name, rebuild(m.NodeState),
-				"%s has system identifier %d, but %s was reading from %d: it is another server", m.Name, m.Identity.SystemID, n.Name, was.SystemID)
+				"%s has system identifier %d, but %s was replicating from %d: it is a different server", m.Name, m.Identity.SystemID, n.Name, was.SystemID)
 		}
 	}
 	return nil
@@ -101,7 +101,7 @@ func (m member) checkNoneLost() *Refusal {
 	if len(m.t.Lost) == 0 {
 		return nil
 	}
-	return refuse(NodeLost, m.t.Lost[0], "healer status", "%s is still judged lost", m.t.Lost[0]).wait(true)
+	return refuse(NodeLost, m.t.Lost[0], "healer status", "%s is still considered failed", m.t.Lost[0]).wait(true)
 }
 
 // checkProvidersKnown refuses while a subscription with an unknown provider might be a link to or from the node. It would keep
@@ -111,8 +111,8 @@ func (m member) checkProvidersKnown() *Refusal {
 		for _, p := range m.obs.Names() {
 			if _, unknown := n.UnknownTo(p); unknown && (p == m.Name || n.Name == m.Name) {
 				return refuse(ProviderUnknown, n.Name,
-					"try again once the subscriptions of "+n.Name+" have a connection, or give the node's dsn the host, port and database of the subscription",
-					"nothing shows which subscription of %s reads from %s", n.Name, p).wait(true)
+					"try again once the subscriptions on "+n.Name+" are connected, or use the subscription's host, port and database in the node's dsn",
+					"cannot tell which subscription on %s replicates from %s", n.Name, p).wait(true)
 			}
 		}
 	}
@@ -128,7 +128,7 @@ func (m member) checkReconcilable() *Refusal {
 	if m.obs.Rebuilding(m.Name) || live && checkLinkSlots(m.NodeState, m.obs) != nil {
 		return nil //nolint:nilerr // that refusal is the very reason for the readmission
 	}
-	return m.checkRecovered("merge the rows all the same: healer node readmit "+m.Name+" --force --dry-run", SoleSurvivor, LinkMissing)
+	return m.checkRecovered("reconcile the rows anyway: healer node readmit "+m.Name+" --force --dry-run", SoleSurvivor, LinkMissing)
 }
 
 // Readmission is the plan by which agents would bring back a node whose rejoin is refused.
@@ -149,8 +149,8 @@ func (w World) readmission(t Trigger, refused *Refusal) *Readmission {
 	r := &Readmission{Trigger: t}
 	r.Plan, r.Refusal = w.Plan(t)
 	if stop, stopped := w.Stopped[r.Plan.ID]; stopped && r.Refusal == nil {
-		r.Refusal = refuse(ChoiceNeeded, t.Node, stop.Remedy+"; after a correction: healer recovery ack --failed "+t.Node,
-			"the readmit of %s has stopped until a person chooses which rows stand (%s): healer recovery show %s", t.Node, stop.Reason, r.Plan.ID)
+		r.Refusal = refuse(ChoiceNeeded, t.Node, stop.Remedy+"; after correcting the rows: healer recovery ack --failed "+t.Node,
+			"the readmission of %s has stopped until an operator chooses which rows to keep (%s): healer recovery show %s", t.Node, stop.Reason, r.Plan.ID)
 	}
 	return r
 }
@@ -166,6 +166,6 @@ func (c Case) Shown() (Plan, *Refusal) {
 		return r.Plan, r.Refusal
 	}
 	with := *c.Refusal
-	with.Why += fmt.Sprintf("; agents do not %s it now (%s)", r.Trigger.Kind, r.Refusal.Reason)
+	with.Why += fmt.Sprintf("; agents cannot %s it now (%s)", r.Trigger.Kind, r.Refusal.Reason)
 	return c.Plan, &with
 }

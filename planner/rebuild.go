@@ -14,7 +14,7 @@ import (
 //     disabled before it is barred.
 func makeRebuild(p Plan, t Trigger, obs topology.Observation, _ Policy) (Plan, *Refusal) {
 	m := memberOf(t, obs)
-	refusal := firstRefusal(m.checkOthersReachable, m.checkUsable("start an empty server at its DSN, with the database that this names"), m.checkMajority, m.checkNoOtherRecovery, m.checkReplaceable)
+	refusal := firstRefusal(m.checkOthersReachable, m.checkUsable("start an empty server at the node's DSN, and create the database that the DSN names"), m.checkMajority, m.checkNoOtherRecovery, m.checkReplaceable)
 	if refusal != nil {
 		return p, refusal
 	}
@@ -33,7 +33,7 @@ func (m member) fromSource(p Plan) (_ Plan, refusal *Refusal) {
 		m.slotsOn(&p, n, func(s topology.Slot) bool { return s.Kind == topology.SlotMesh && s.To == m.Name })
 		for _, f := range n.Fences {
 			if f.Origin != m.Name {
-				p.then(StepUnfence, n.Name, f.Origin, "%s reads from %s again, which an earlier run had paused", n.Name, f.Origin)
+				p.then(StepUnfence, n.Name, f.Origin, "%s replicates from %s again, which an earlier run had paused", n.Name, f.Origin)
 			}
 		}
 	}
@@ -46,12 +46,12 @@ func (m member) fromSource(p Plan) (_ Plan, refusal *Refusal) {
 	} else {
 		p.fill()
 	}
-	p.then(StepCatchUp, p.Node, "", "%s has applied what the survivors have committed since the snapshot", p.Node)
+	p.then(StepCatchUp, p.Node, "", "%s has applied what the other nodes have committed since the snapshot", p.Node)
 	p.back()
 	p.then(StepVerify, p.Node, "", "all rows of %s equal those of %s", p.Node, p.Source)
 	p.sequences()
 	if p.Kind == Add {
-		p.then(StepProtect, p.Node, "", "a gap can be carried to and from %s, also before the agents know of it", p.Node)
+		p.then(StepProtect, p.Node, "", "the recovery slots for %s exist, so a failure can be recovered even before the agents are reloaded", p.Node)
 	}
 	p.letIn()
 	return p, nil
@@ -64,8 +64,8 @@ func (p *Plan) fill() {
 	p.fenceAll()
 	p.then(StepClear, p.Node, "", "the tables of %s are empty, and its old slots are gone", p.Node)
 	p.then(StepSchema, p.Node, "", "%s has the tables and publications of %s", p.Node, p.Source)
-	p.then(StepSlots, p.Node, "", "the other survivors keep for %s whatever %s has not applied", p.Node, p.Source)
-	p.then(StepCopy, p.Node, "", "%s has a snapshot of %s, and reads from all survivors from where that ends", p.Node, p.Source)
+	p.then(StepSlots, p.Node, "", "the other nodes retain for %s the WAL that %s has not applied yet", p.Node, p.Source)
+	p.then(StepCopy, p.Node, "", "%s has a snapshot of %s, and replicates from all other nodes starting at that snapshot", p.Node, p.Source)
 }
 
 // checkReplaceable refuses while the survivors differ in which of the node's transactions they have. Once the subscriptions are
@@ -74,7 +74,7 @@ func (m member) checkReplaceable() *Refusal {
 	if m.obs.Barred(m.Name, topology.BarRebuild) {
 		return nil
 	}
-	return m.checkRecovered("give up what only some survivors have with --force", SoleSurvivor)
+	return m.checkRecovered("use --force to give up the transactions that only some nodes have received", SoleSurvivor)
 }
 
 // filled reports whether an earlier run of the plan has copied all rows to this server.

@@ -83,14 +83,15 @@ func makeRecovery(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan
 // moves only after all rows are copied.
 func uncompared(p Plan, markOnly []survivor) (out []Uncompared) {
 	for _, s := range markOnly {
-		u := Uncompared{Node: s.Name, Remedy: "healer verify compares the tables of the nodes that are left; healer verify --repair --dry-run shows what would make them equal"}
+		u := Uncompared{Node: s.Name, Remedy: "run healer verify to compare the tables of the remaining nodes; " +
+			"healer verify --repair --dry-run shows the changes that would make them equal"}
 		switch {
 		case s.sub.Progress <= s.mark.From:
-			u.Why = fmt.Sprintf("%s was to get (%s, %s] of %s from a node that is lost too, and no other has any of it. No transaction was carried; "+
-				"if rows were being carried in place of transactions, it is not known which of them were", s.Name, s.mark.From, s.mark.To, p.Node)
+			u.Why = fmt.Sprintf("%s is missing LSN range (%s, %s] of %s, and the only node that had those transactions has failed too. "+
+				"None was replayed; if Healer was copying rows instead, it is not known which rows were copied", s.Name, s.mark.From, s.mark.To, p.Node)
 		case len(p.Lanes) == 0:
-			u.Why = fmt.Sprintf("%s got (%s, %s] of %s from a node that is lost too, and there is no other to compare with: "+
-				"it is not known whether its rows are the same as there", s.Name, s.mark.From, s.sub.Progress, p.Node)
+			u.Why = fmt.Sprintf("%s received LSN range (%s, %s] of %s from a node that has since failed too, and no other node is left to verify those rows against",
+				s.Name, s.mark.From, s.sub.Progress, p.Node)
 		default:
 			continue
 		}
@@ -122,7 +123,7 @@ func lostButUnfenced(t Trigger, all []survivor) []string {
 func soleSurvivor(p Plan, nodes []topology.NodeState, all []survivor) (Plan, *Refusal) {
 	if p.Fenced && slices.ContainsFunc(all, func(s survivor) bool { return s.mark != nil }) {
 		return p, refuse(SoleSurvivor, nodes[0].Name, "start the other nodes, then: healer status",
-			"%s is the only node left, and the rows that an earlier recovery of %s carried to it are not compared: nobody is left to compare them with",
+			"%s is the only node left, so the rows that an earlier recovery of %s replayed on it cannot be verified against another node",
 			nodes[0].Name, p.Node).wait(true)
 	}
 	return recoverySteps(p, all, clones(p.Node, nodes)), nil
@@ -132,13 +133,13 @@ func soleSurvivor(p Plan, nodes []topology.NodeState, all []survivor) (Plan, *Re
 func mayBegin(p Plan, t Trigger, all []survivor) *Refusal {
 	for _, s := range all {
 		if slices.Contains(s.Applying, p.Node) {
-			return refuse(RecoveryRunning, s.Name, "healer recovery history shows it; healer recovery cancel ends it",
+			return refuse(RecoveryRunning, s.Name, "healer recovery history shows it; healer recovery cancel stops it",
 				"another recovery of %s is running: it holds the apply lock on %s", p.Node, s.Name).wait(true)
 		}
 	}
 	if t.Held != "" && !p.Fenced {
-		return refuse(RecentlyRecovered, p.Node, "wait, or lower recovery.hold_down in the cluster file and reload the agents",
-			"%s came back only a moment ago and is lost again: its recovery waits until %s", p.Node, t.Held).wait(true)
+		return refuse(RecentlyRecovered, p.Node, "wait, or lower recovery.hold_down in the configuration file and reload the agents",
+			"%s has failed again shortly after it came back, so its recovery is delayed until %s", p.Node, t.Held).wait(true)
 	}
 	return nil
 }
@@ -151,7 +152,7 @@ func checkSurvivors(t Trigger, obs topology.Observation, pol Policy, nodes []top
 	// If the node comes back during its recovery, the recovery continues: the node is fenced, so nothing changes, and the rows
 	// that the gap wrote are compared before it sends newer changes. Without fences or marks there is no recovery to finish.
 	if !lost && !replaced && !marked && (open || len(all) == 0) {
-		return refuse(NodeAlive, t.Node, "healer status", "%s is not judged lost: there is nothing to recover", t.Node)
+		return refuse(NodeAlive, t.Node, "healer status", "%s has not been declared failed: there is nothing to recover", t.Node)
 	}
 	voters := len(nodes)
 	if !lost {
@@ -159,10 +160,10 @@ func checkSurvivors(t Trigger, obs topology.Observation, pol Policy, nodes []top
 	}
 	switch {
 	case len(nodes) == 0:
-		return refuse(NoSurvivors, "", "start the other nodes", "no node of cluster %s is left but %s itself", obs.Cluster, t.Node).wait(true)
+		return refuse(NoSurvivors, "", "start the other nodes", "no node of cluster %s is available, apart from %s", obs.Cluster, t.Node).wait(true)
 	case !pol.quorate(voters, len(obs.Nodes)):
 		return refuse(NoMajority, "", "start the other nodes, or set detection.quorum: half",
-			"only %d of %d configured nodes are up: these may themselves be cut off from the others",
+			"only %d of %d configured nodes are up, which is not a majority: they may be cut off from the others by a network failure",
 			voters, len(obs.Nodes)).wait(true)
 	}
 	return nil

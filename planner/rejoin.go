@@ -18,7 +18,7 @@ import (
 //   - The rows that a gap touched are compared before the node sends newer changes, provided that a recovery can do so.
 func makeRejoin(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	if slices.Contains(t.Lost, t.Node) {
-		return p, refuse(NodeLost, t.Node, "healer status", "%s is still judged lost", t.Node).wait(true)
+		return p, refuse(NodeLost, t.Node, "healer status", "%s is still considered failed", t.Node).wait(true)
 	}
 	var read []topology.NodeState
 	for _, n := range obs.Nodes {
@@ -84,13 +84,13 @@ func checkBars(server topology.NodeState, read []topology.NodeState) *Refusal {
 		case !ok:
 		case bar.Reason == topology.BarRebuild:
 			return refuse(RebuildUnfinished, server.Name, rebuild(server),
-				"%s is being rebuilt, and not complete yet", server.Name).wait(true)
+				"the rebuild of %s is not finished yet", server.Name).wait(true)
 		case bar.Reason == topology.BarReadmit:
 			return refuse(ReadmitUnfinished, server.Name, "healer node readmit "+server.Name+" --dry-run",
-				"%s is being taken back, and its rows are not yet equal to the others'", server.Name).wait(true)
+				"the readmission of %s is not finished: its rows are not yet equal to those of the other nodes", server.Name).wait(true)
 		case server.Identity.SystemID == bar.Identity.SystemID:
 			return refuse(Reason(bar.Reason), server.Name, Reunite(server),
-				"%s was refused as %s before, which %s keeps marked until it is readmitted, rebuilt or dropped: what it has written since does not bring back what it lost",
+				"%s cannot rejoin until it is readmitted, rebuilt or dropped: it was found earlier to have lost transactions (%s, recorded on %s)",
 				server.Name, bar.Reason, n.Name)
 		}
 	}
@@ -134,14 +134,14 @@ func readers(read []topology.NodeState) (names []string) {
 func ready(server topology.NodeState) *Refusal {
 	if !server.Reachable {
 		return refuse(NodeUnreachable, server.Name, "see "+server.Name+" in: healer status",
-			"%s is back but cannot be read (%s)", server.Name, server.Problem).wait(true)
+			"%s is back, but cannot be queried (%s)", server.Name, server.Problem).wait(true)
 	}
 	if server.InRecovery {
 		return refuse(InRecovery, server.Name, "on "+server.Name+": SELECT pg_promote()",
 			"%s came back as a standby", server.Name).wait(true)
 	}
 	if b, ok := server.Blocked(); ok {
-		return refuse(NodeNotReady, server.Name, b.Remedy, "%s came back but cannot take part: %s (%s)", server.Name, b.Detail, b.Code)
+		return refuse(NodeNotReady, server.Name, b.Remedy, "%s is back, but not ready: %s (%s)", server.Name, b.Detail, b.Code)
 	}
 	return nil
 }
@@ -175,7 +175,7 @@ func sameNode(server topology.NodeState, t Trigger, fenced []survivor, read []to
 		}
 		if want.SystemID != server.Identity.SystemID {
 			return refuse(IdentityChanged, server.Name, rebuild(server),
-				"%s came back with system identifier %d, but %s was reading from %d: it is another server and its LSNs mean nothing here",
+				"%s came back with system identifier %d, but %s was replicating from %d: it is a different server, so replication cannot resume",
 				server.Name, server.Identity.SystemID, s.Name, want.SystemID)
 		}
 	}
@@ -195,12 +195,12 @@ func sameHistory(server topology.NodeState, m topology.Memory, fenced []survivor
 		left, ok := leftAt(server.Forks, was)
 		if !ok {
 			return refuse(TimelineForked, server.Name, remedy,
-				"%s came back on timeline %d, which does not descend from timeline %d that %s was reading",
+				"%s came back on timeline %d, which does not descend from timeline %d, from which %s was replicating",
 				server.Name, server.Identity.Timeline, was, s.Name)
 		}
 		if left < w {
 			return refuse(TimelineForked, server.Name, remedy,
-				"%s left timeline %d at %s, below %s up to which the survivors have applied it: they hold transactions it has lost",
+				"%s forked from timeline %d at LSN %s, but other nodes have applied its WAL up to %s: they have transactions that it has lost",
 				server.Name, was, left, w)
 		}
 	}
@@ -254,7 +254,8 @@ func slotMoved(server topology.NodeState, s survivor, seen Sighting) *Refusal {
 		return nil
 	}
 	return refuse(SlotRecreated, server.Name, Reunite(server),
-		"slot %s on %s, which feeds subscription %s of %s, was made again or moved after %s was back at %s: what %s had not received before is skipped",
+		"slot %s on %s, used by subscription %s on %s, was recreated or advanced after %s came back at LSN %s: "+
+			"%s would miss the changes that it had not received by then",
 		slot.Name, server.Name, s.sub.Name, s.Name, server.Name, seen.End, s.Name)
 }
 
@@ -279,11 +280,11 @@ func checkSlot(server, provider topology.NodeState, sub topology.Subscription, t
 	switch {
 	case !ok:
 		return refuse(RejoinSlotMissing, provider.Name, Reunite(server),
-			"slot %q on %s, which feeds subscription %s of %s, is gone: what it held back cannot be sent any more",
+			"slot %q on %s, used by subscription %s on %s, no longer exists: the changes that it retained cannot be sent",
 			sub.Slot, provider.Name, sub.Name, to)
 	case !usable(slot):
 		return refuse(RejoinSlotLost, provider.Name, Reunite(server),
-			"slot %s on %s, which feeds subscription %s of %s, has lost its WAL",
+			"slot %s on %s, used by subscription %s on %s, has lost its WAL",
 			slot.Name, provider.Name, sub.Name, to)
 	}
 	return nil
@@ -299,13 +300,13 @@ func checkRecoveryFinished(p Plan, t Trigger, obs topology.Observation, pol Poli
 	open := ""
 	for _, s := range fenced {
 		if open == "" && s.sub.Name != "" && !s.sub.Enabled && s.sub.Progress < p.Watermark {
-			open = fmt.Sprintf("%s has %s only up to %s, others up to %s", s.Name, p.Node, s.sub.Progress, p.Watermark)
+			open = fmt.Sprintf("%s has applied the transactions from %s only up to LSN %s, other nodes up to %s", s.Name, p.Node, s.sub.Progress, p.Watermark)
 		}
 	}
 	at := slices.IndexFunc(read, func(n topology.NodeState) bool { return hasGap(n, p.Node) })
 	marked := at >= 0
 	if marked {
-		open = fmt.Sprintf("the rows carried to %s are not verified", read[at].Name)
+		open = fmt.Sprintf("the rows replayed on %s are not verified yet", read[at].Name)
 	}
 	// A cancelled recovery will not continue, and the returned node can send the missing transactions itself.
 	if open == "" || (pol.Cancelled && !marked) {
@@ -317,11 +318,11 @@ func checkRecoveryFinished(p Plan, t Trigger, obs topology.Observation, pol Poli
 	if final && !marked {
 		return nil
 	}
-	why := "the recovery of " + p.Node + " comes first: " + open
+	why := "the recovery of " + p.Node + " must finish first: " + open
 	if obstacle != nil {
-		why += "; it is held up: " + obstacle.Why
+		why += "; it is blocked: " + obstacle.Why
 	}
-	return refuse(RecoveryUnfinished, p.Node, "see the refusal of the recovery in: healer status", "%s", why).wait(!final)
+	return refuse(RecoveryUnfinished, p.Node, "healer status shows what the recovery is waiting for", "%s", why).wait(!final)
 }
 
 // rejoinSteps lists the steps of a rejoin that was not refused.
@@ -329,25 +330,25 @@ func rejoinSteps(p Plan, server topology.NodeState, fenced []survivor, rel []rel
 	var done []string
 	if len(fenced) > 0 {
 		checked := p.add(StepCheck, p.Node, "", nil,
-			p.Node+" looks like the server that the survivors know",
-			p.Node+" is that server, its log continues what they applied, and its slots still hold the rest")
+			p.Node+" appears to be the server that the other nodes were replicating from",
+			p.Node+" is the same server, its WAL continues from what the other nodes have applied, and its slots still retain the rest")
 		for _, s := range fenced {
 			opened := p.add(StepUnfence, s.Name, "", []string{checked},
-				fmt.Sprintf("%s is fenced off from %s, marked", s.Name, p.Node),
-				fmt.Sprintf("%s reads from %s again and carries no fence mark of it", s.Name, p.Node))
+				fmt.Sprintf("Healer has disabled the subscription of %s to %s", s.Name, p.Node),
+				fmt.Sprintf("%s replicates from %s again, and the subscription is no longer recorded as disabled", s.Name, p.Node))
 			done = append(done, opened)
 			if drains(server, s) {
 				done = append(done, p.add(StepDrain, s.Name, "", []string{opened},
-					fmt.Sprintf("%s and %s each lack something that the other has", s.Name, p.Node),
-					fmt.Sprintf("each has applied what the other had committed when %s was taken back", p.Node)))
+					fmt.Sprintf("%s and %s each have transactions that the other has not applied", s.Name, p.Node),
+					fmt.Sprintf("each has applied what the other had committed when %s rejoined", p.Node)))
 			}
 		}
 	}
 	slices.SortFunc(rel, func(a, b released) int { return strings.Compare(a.node+"\x00"+a.target, b.node+"\x00"+b.target) })
 	for _, r := range rel {
 		p.add(StepRelease, r.node, r.target, done,
-			"the clone is of an earlier run, and no recovery of "+p.Node+" is open",
-			fmt.Sprintf("no clone for %s is left on %s", r.target, r.node))
+			"the copied slot is left over from an earlier run, and no recovery of "+p.Node+" is unfinished",
+			fmt.Sprintf("no copied slot for %s is left on %s", r.target, r.node))
 	}
 	return p
 }

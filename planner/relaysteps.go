@@ -33,14 +33,14 @@ func (r relayer) steps(p Plan) Plan {
 	}
 	var verified []string
 	if len(p.Survivors) > 0 {
-		verified = append(verified, p.add(StepVerify, "", "", last, "the transactions are carried", "the rows that they touched are compared on all nodes"))
+		verified = append(verified, p.add(StepVerify, "", "", last, "the transactions are relayed", "the rows that they touched are compared on all nodes"))
 	}
 	for i, l := range p.Relays {
-		then := "the relay has ended if the subscription works; otherwise its mark says where the next round begins"
+		then := "the relay has ended if the subscription works; otherwise the starting LSN of the next batch is recorded"
 		if l.End {
-			then = "the subscription is enabled, and no mark or clone of the relay is left"
+			then = "the subscription is enabled, and the relay's record and copied slot are removed"
 		}
-		p.add(StepRelease, l.Provider, l.Target, append([]string{last[i]}, verified...), "the round is over", then)
+		p.add(StepRelease, l.Provider, l.Target, append([]string{last[i]}, verified...), "this batch of transactions is finished", then)
 	}
 	return p
 }
@@ -55,22 +55,22 @@ func (p *Plan) name(d Direction) { p.ID, p.Node = d.PlanID(p.Cluster), d.Provide
 // relaySteps adds the steps of one link, and returns the id of the last.
 func (p *Plan) relaySteps(l RelayedLink) string {
 	var after []string
-	before := "link " + l.Direction().String() + " does not deliver by itself"
+	before := "link " + l.Direction().String() + " is not delivering changes"
 	add := func(needed bool, k StepKind, format string, args ...any) {
 		if then := fmt.Sprintf(format, args...); needed {
 			after, before = []string{p.add(k, l.Provider, l.Target, after, before, then)}, then
 		}
 	}
-	add(true, StepFence, "the subscription of %s to %s is disabled, and marked as relayed through %s", l.Target, l.Provider, l.Source)
+	add(true, StepFence, "the subscription of %s to %s is disabled, and recorded as relayed through %s", l.Target, l.Provider, l.Source)
 	if !l.Carry {
 		return after[0]
 	}
-	add(l.Renew, StepSlots, "a temporary slot on %s keeps all that %s has not received yet", l.Provider, l.Source)
+	add(l.Renew, StepSlots, "a temporary slot on %s retains all WAL that %s has not received yet", l.Provider, l.Source)
 	add(true, StepClone, "%s on %s is a copy of slot %s", l.Clone, l.Source, l.Slot)
-	add(true, StepAdvance, "the clone is at the newest position known to be before the gap")
-	add(true, StepSubscribe, "%s has all that %s has of %s after %s, each transaction once and in order", l.Target, l.Source, l.Provider, l.From)
-	add(l.Confirm, StepConfirm, "the subscription has a slot on %s that keeps only what was not carried", l.Provider)
-	add(l.Try, StepHandOver, "the subscription is enabled if it reaches %s", l.Provider)
+	add(true, StepAdvance, "the copied slot is at the latest LSN known to precede the missing transactions")
+	add(true, StepSubscribe, "%s has all transactions that %s has received from %s after LSN %s, each applied once and in order", l.Target, l.Source, l.Provider, l.From)
+	add(l.Confirm, StepConfirm, "the subscription has a slot on %s that retains only the changes that were not relayed", l.Provider)
+	add(l.Try, StepHandOver, "the subscription is enabled if it can connect to %s", l.Provider)
 	return after[0]
 }
 
@@ -82,7 +82,7 @@ func (r relayer) withoutRound(p Plan) Plan {
 		if left && !e.target.sub.TakenOver() && r.Orders.Policy.HealLinks && r.allTakePart() && r.forbidden(e, r.Self) == nil {
 			p.name(e.Direction)
 			p.Removes = []Object{{r.Self, ObjectSlot, clone.Name}}
-			p.add(StepRemove, e.Provider, e.Subscriber, nil, "the link is not relayed", "no clone for it is left on "+r.Self)
+			p.add(StepRemove, e.Provider, e.Subscriber, nil, "the link is not relayed", "no copied slot for the link is left on "+r.Self)
 			break
 		}
 	}

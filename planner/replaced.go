@@ -44,7 +44,7 @@ func checkFork(server topology.NodeState, obs topology.Observation, m topology.M
 		has := m.Applied[r.Name].LSN
 		if was.SystemID != server.Identity.SystemID {
 			return refuse(IdentityChanged, server.Name, anotherServer(server, obs, m),
-				"%s has system identifier %d, but %s was reading from %d: it is another server and its LSNs mean nothing here",
+				"%s has system identifier %d, but %s was replicating from %d: it is a different server, so replication cannot resume",
 				server.Name, server.Identity.SystemID, r.Name, was.SystemID)
 		}
 		if was.Timeline == server.Identity.Timeline {
@@ -54,11 +54,11 @@ func checkFork(server topology.NodeState, obs topology.Observation, m topology.M
 		switch {
 		case ok && left < has:
 			return refuse(TimelineForked, server.Name, Reunite(server),
-				"%s left timeline %d at %s, below %s up to which %s has applied it: that holds transactions it has lost",
-				server.Name, was.Timeline, left, has, r.Name)
+				"%s forked from timeline %d at LSN %s, but %s has applied its WAL up to %s: %[4]s has transactions that %[1]s has lost",
+				server.Name, was.Timeline, left, r.Name, has)
 		case !ok && (len(server.Forks) > 0 || server.Identity.Timeline < was.Timeline): // otherwise the timeline history was not read
 			return refuse(TimelineForked, server.Name, Reunite(server),
-				"%s is on timeline %d, which does not descend from timeline %d that %s was reading",
+				"%s is on timeline %d, which does not descend from timeline %d, from which %s was replicating",
 				server.Name, server.Identity.Timeline, was.Timeline, r.Name)
 		}
 		if refusal := promotedWithout(server, r); refusal != nil {
@@ -75,7 +75,7 @@ func promotedWithout(server topology.NodeState, r survivor) *Refusal {
 		return nil
 	}
 	return refuse(RejoinSlotMissing, server.Name, Reunite(server),
-		"%s was promoted without slot %q, which feeds subscription %s of %s: what it has written before the slot is made again would be skipped",
+		"%s was promoted without slot %q, which subscription %s on %s uses: changes written before the slot is recreated would not be replicated",
 		server.Name, r.sub.Slot, r.sub.Name, r.Name)
 }
 
@@ -108,16 +108,14 @@ func Rewound(node string, obs topology.Observation, m topology.Memory) *topology
 		}
 		if server.Flushed != 0 && s.sub.Progress > server.Flushed && !fencedFromAnother(server, s, m) {
 			find(refuse(BehindWatermark, node, "",
-				"the log of %s ends at %s, below %s up to which %s has applied it: it was restored from an older state",
-				node, server.Flushed, s.sub.Progress, s.Name), s)
+				"the WAL of %s ends at %s, but %s has applied it up to %s: %[1]s was restored from an older state", node, server.Flushed, s.Name, s.sub.Progress), s)
 		}
 	}
 	began := server.Checkpoint != 0 && m.Identity.Timeline == server.Identity.Timeline && m.Identity.StartedAt != server.Identity.StartedAt
 	for _, s := range sameReaders(node, obs, m) {
 		if has := m.Applied[s.Name].LSN; began && m.Identity.SystemID == server.Identity.SystemID && server.Checkpoint < has {
 			find(refuse(BehindWatermark, node, "",
-				"%s was started with a log that ended before %s, below %s up to which %s had applied it: it was restored from an older state",
-				node, server.Checkpoint, has, s.Name), s)
+				"when %s started, its WAL ended before %s, but %s had applied it up to %s: %[1]s was restored from an older state", node, server.Checkpoint, s.Name, has), s)
 		}
 	}
 	if len(out.Readers) == 0 {
@@ -218,8 +216,8 @@ func fenceFirst(out *Refusal, server topology.NodeState, read []topology.NodeSta
 	for _, n := range read {
 		sub, reads := n.From(server.Name)
 		if _, fenced := n.FenceOf(server.Name); reads && (sub.Enabled || sub.Relayed()) && !fenced && !n.InRecovery {
-			return refuse(RecoveryUnfinished, server.Name, "see the refusal of the recovery in: healer status",
-				"%s still reads from %s and is fenced off first: %s", n.Name, server.Name, out.Why).wait(true)
+			return refuse(RecoveryUnfinished, server.Name, "healer status shows what the recovery is waiting for",
+				"the subscription of %s to %s must be disabled first: %s", n.Name, server.Name, out.Why).wait(true)
 		}
 	}
 	return nil

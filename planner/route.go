@@ -57,17 +57,17 @@ func usable(s topology.Slot) bool { return s.WALStatus != "lost" }
 
 // noSlot explains why the source has no slot to read the gap from.
 func noSlot(origin string, s survivor, target topology.NodeState, lost bool) *obstacle {
-	remedy := "healer slots list shows them; when the gap does not close, " + byRows(origin, target)
+	remedy := "healer slots list shows the slots; if the transactions stay missing, " + byRows(origin, target)
 	if lost {
 		return &obstacle{SlotLost, s.Name, "the recovery slot on " + s.Name + " has lost its WAL", remedy}
 	}
 	if seed, ok := s.Slot(topology.SlotSeed, target.Name, ""); ok {
 		return &obstacle{
 			SlotYounger, s.Name,
-			fmt.Sprintf("slot %s on %s was made when the gap was there already: what came before it may be gone", seed.Name, s.Name), remedy,
+			fmt.Sprintf("slot %s on %s was created when the transactions were already missing, so their WAL may be gone", seed.Name, s.Name), remedy,
 		}
 	}
-	return &obstacle{SlotMissing, s.Name, s.Name + " has no recovery slot for it: its WAL may be gone", remedy}
+	return &obstacle{SlotMissing, s.Name, s.Name + " has no recovery slot for " + target.Name + ", so the WAL may be gone", remedy}
 }
 
 // checkDecodable compares the tables that the source publishes with those of target. If the tables were not read, it finds no
@@ -97,21 +97,22 @@ func checkDecodable(origin string, s, target survivor, slot string) *obstacle {
 		case !there && s.Schema.Queued && s.Engine != "":
 			return &obstacle{
 				PublicationMissing, s.Name,
-				fmt.Sprintf("table %s is in none of the replication sets with which the log of %s is decoded", t.TableName, s.Name),
+				fmt.Sprintf("table %s is not in any replication set that is used to decode the WAL of %s", t.TableName, s.Name),
 				"start " + origin + ", which then sends the transactions itself, and add the table to the set on " + s.Name + " (" + addToSet(s.Engine) + "); if " + origin + " is gone, " + rebuild(target.NodeState),
 			}
 		case !there:
 			return &obstacle{
 				PublicationMissing, s.Name,
-				fmt.Sprintf("no publication of %s covers table %s: its changes decode to nothing", s.Name, t.TableName),
-				"the agent of " + s.Name + " makes publication healer for the future; when the gap does not close, " + rebuild(target.NodeState),
+				fmt.Sprintf("no publication on %s includes table %s, so its changes cannot be decoded from the WAL", s.Name, t.TableName),
+				"the agent of " + s.Name + " creates the publication healer for future recoveries; if the transactions stay missing, " + rebuild(target.NodeState),
 			}
 		case younger[t.TableName]:
 			return &obstacle{
 				PublicationYounger, s.Name,
-				fmt.Sprintf("table %s joined the publication on %s when slot %s may have stood before that already: its older changes decode to nothing",
+				fmt.Sprintf("table %s may have been added to the publication on %s after the position of slot %s, "+
+					"so its earlier changes cannot be decoded from the WAL",
 					t.TableName, s.Name, slot),
-				"healer slots list shows how far the slot is; when the gap does not close, " + byRows(origin, target.NodeState),
+				"healer slots list shows the slot's position; if the transactions stay missing, " + byRows(origin, target.NodeState),
 			}
 		}
 		missing = append(missing, differs(s.Name, target.Name, from, t)...)
@@ -121,7 +122,8 @@ func checkDecodable(origin string, s, target survivor, slot string) *obstacle {
 	}
 	return &obstacle{
 		SchemaMismatch, target.Name, strings.Join(missing, "; "),
-		"if a migration is under way, finish it on both; otherwise on " + target.Name + ": create what is missing as it is on " + s.Name + "; then Healer goes on by itself",
+		"if a migration is running, finish it on both nodes; otherwise create the missing objects on " + target.Name +
+			" as they are on " + s.Name + "; Healer then continues automatically",
 	}
 }
 

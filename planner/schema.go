@@ -123,18 +123,19 @@ func makeSchema(p Plan, t Trigger, _ topology.Observation, _ Policy) (Plan, *Ref
 		}
 	}
 	if slices.ContainsFunc(s.Followers, func(f SchemaFollower) bool { return len(f.Shape)+len(f.Build) > 0 }) {
-		one(StepReserve, "new sequences may count by one", "new sequences leave numbers for the other nodes")
+		one(StepReserve, "new sequences may generate the same values on all nodes", "new sequences generate different values on each node")
 	}
-	each(StepSchema, "the node lacks changes of "+p.Node, func(f SchemaFollower) []string { return f.Shape })
+	each(StepSchema, "the node lacks schema changes from "+p.Node, func(f SchemaFollower) []string { return f.Shape })
 	if s.Rows {
-		one(StepCatchUp, "changes of the old and of the new shape may be in flight", "they have arrived")
+		one(StepCatchUp, "row changes for both the old and the new table definitions may be in transit", "the row changes that were in transit have arrived")
 		one(StepCopy, "new tables may not be replicated", "new tables are published and subscribed, and have their rows")
-		one(StepValues, "each node may have computed values of its own", "new and converted columns have the same values everywhere")
+		one(StepValues, "each node may have computed its own column values", "new and converted columns have the same values everywhere")
 	}
 	each(StepBuild, "the rows have arrived", func(f SchemaFollower) []string { return f.Build })
 	each(StepRemove, "the rows have arrived, and what is dropped can be saved", func(f SchemaFollower) []string { return f.Drop })
 	if s.Rows {
-		one(StepRelease, "the nodes have one shape", "no change of another shape is in flight, and no mark is left")
+		one(StepRelease, "all nodes have the same table definitions", "no row change for an old table definition is in transit, "+
+			"and the schema change is no longer recorded as unfinished")
 	}
 	return p, nil
 }

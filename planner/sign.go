@@ -44,14 +44,14 @@ func signs(server topology.NodeState, s survivor, read []topology.NodeState) []S
 // server has not, and neither has an older state of the same server, however far its WAL has grown since.
 func lastCommitSign(server topology.NodeState, s survivor) Sign {
 	fence, _ := s.FenceOf(server.Name)
-	last := fmt.Sprintf("the last transaction of %s that %s has applied, at %s,", server.Name, s.Name, s.sub.Progress)
+	last := fmt.Sprintf("the last transaction from %s that %s applied, at LSN %s,", server.Name, s.Name, s.sub.Progress)
 	switch {
 	case s.sub.Progress == 0:
-		return Sign{s.Name, true, fmt.Sprintf("%s has applied nothing of %s, so it would skip nothing", s.Name, server.Name)}
+		return Sign{s.Name, true, fmt.Sprintf("%s has applied no transaction from %s, so it would skip none", s.Name, server.Name)}
 	case fence.Shared == topology.SharedFound:
 		return Sign{s.Name, true, last + " was committed on this server"}
 	case fence.Shared == topology.SharedMissing:
-		return Sign{s.Name, false, last + " was never committed on this server: it is another one, or an older state of it"}
+		return Sign{s.Name, false, last + " was never committed on this server: it is a different server, or was restored from an older state"}
 	case fence.Shared == "":
 		return Sign{s.Name, false, last + " was not looked for on this server"}
 	default:
@@ -66,22 +66,22 @@ func confirmedSign(server topology.NodeState, back topology.Subscription, s surv
 	for _, n := range read {
 		sub, reads := n.From(s.Name)
 		if reads && n.Name != s.Name && sub.Progress <= slot.Confirmed && back.Progress < sub.Progress {
-			return Sign{s.Name, false, fmt.Sprintf("%s had confirmed to %s all up to %s, and now has it only up to %s, less than %s has",
+			return Sign{s.Name, false, fmt.Sprintf("%s had confirmed the WAL of %s up to %s, but has now applied it only up to %s, less than %s has",
 				server.Name, s.Name, slot.Confirmed, back.Progress, n.Name)}
 		}
 	}
-	return Sign{s.Name, true, fmt.Sprintf("%s has what it had confirmed to %s", server.Name, s.Name)}
+	return Sign{s.Name, true, fmt.Sprintf("%s still has all transactions whose receipt it had confirmed to %s", server.Name, s.Name)}
 }
 
 // checkSigns refuses a node unless the evidence shows that it is the server that the survivor was replicating from.
 func checkSigns(server topology.NodeState, s survivor, read []topology.NodeState) *Refusal {
 	if fence, _ := s.FenceOf(server.Name); fence.Shared == topology.SharedMissing && s.sub.Progress > 0 {
-		return refuse(IdentityChanged, server.Name, replace(server), "%s did not come back as it was: %s", server.Name, lastCommitSign(server, s).What)
+		return refuse(IdentityChanged, server.Name, replace(server), "%s is not the server that it was before the failure: %s", server.Name, lastCommitSign(server, s).What)
 	}
 	for _, sign := range signs(server, s, read) {
 		if !sign.Holds {
 			return refuse(IdentityUnknown, s.Name, readmit(server),
-				"before any agent had read which server %s is, %s was fenced off from it, and nothing proves that this is the same server: %s",
+				"cannot verify that %s is the same server as before, because its system identifier was not known when the subscription on %s was disabled: %s",
 				server.Name, s.Name, sign.What)
 		}
 	}

@@ -28,12 +28,12 @@ func recoverySteps(p Plan, all []survivor, rel []released) Plan {
 	var fences []string
 	for _, s := range all {
 		fences = append(fences, p.add(StepFence, s.Name, "", nil,
-			fmt.Sprintf("%s may still be applying what it received of %s", s.Name, p.Node),
-			fmt.Sprintf("everything received is applied, subscription %s is disabled and marked", s.sub.Name)))
+			fmt.Sprintf("%s may still be applying transactions that it received from %s", s.Name, p.Node),
+			fmt.Sprintf("everything received is applied, and subscription %s is disabled by Healer", s.sub.Name)))
 	}
 	observed := p.add(StepObserve, "", "", fences,
-		"no survivor's progress changes any more",
-		"watermark, source and gaps are final")
+		"no surviving node applies further transactions from the failed node",
+		"the highest applied LSN, the source node and the missing transactions are final")
 	subscribed := map[string]string{}
 	var lanes []string
 	for _, l := range p.Lanes {
@@ -44,7 +44,7 @@ func recoverySteps(p Plan, all []survivor, rel []released) Plan {
 	verified := observed
 	if len(lanes) > 0 {
 		verified = p.add(StepVerify, p.Source, "", lanes,
-			fmt.Sprintf("every laggard has applied its gap of %s", p.Node),
+			fmt.Sprintf("every lagging node has applied its missing transactions from %s", p.Node),
 			verifiedText(p))
 	}
 	for _, r := range rel {
@@ -62,26 +62,26 @@ func recoverySteps(p Plan, all []survivor, rel []released) Plan {
 // compared while copying.
 func verifiedText(p Plan) string {
 	if !slices.ContainsFunc(p.Lanes, func(l Lane) bool { return !l.Rows }) {
-		return "every laggard counts as having the watermark"
+		return "every lagging node is recorded as having reached the highest applied LSN"
 	}
-	return "every row the gaps touched is equal on all survivors"
+	return "every row that the replayed transactions changed is equal on all surviving nodes"
 }
 
 // releaseText describes a release step, which removes a clone, the record of an unfinished recovery, or both.
 func releaseText(p Plan, r released) (before, then string) {
 	if r.node == r.target {
-		then = fmt.Sprintf("no gap mark is left on %s", r.target)
+		then = fmt.Sprintf("no record of an unfinished recovery is left on %s", r.target)
 		if u, ok := p.uncompared(r.target); ok {
 			return "NOT COMPARED: " + u.Why, then + "; run next: " + u.Remedy
 		}
-		return fmt.Sprintf("the gap mark on %s is for rows that other gaps cover", r.target), then
+		return fmt.Sprintf("the unfinished recovery on %s concerns rows that the replays to other nodes also cover", r.target), then
 	}
-	then = fmt.Sprintf("no clone for %s is left on %s", r.target, r.node)
+	then = fmt.Sprintf("no copied slot for %s is left on %s", r.target, r.node)
 	if !slices.Contains(p.Survivors, r.target) {
-		return fmt.Sprintf("the clone is of an earlier run, and %s takes no part", r.target), then
+		return fmt.Sprintf("the copied slot is left over from an earlier run, and %s is not part of this one", r.target), then
 	}
-	return fmt.Sprintf("the rows carried to %s are verified, or none were", r.target),
-		then + fmt.Sprintf(", and no gap mark on %s", r.target)
+	return fmt.Sprintf("any rows replayed on %s are verified", r.target),
+		then + fmt.Sprintf(", and no record of an unfinished recovery on %s", r.target)
 }
 
 func (p Plan) uncompared(node string) (Uncompared, bool) {
@@ -96,18 +96,18 @@ func (p Plan) uncompared(node string) (Uncompared, bool) {
 func (p *Plan) gapSteps(l Lane, after string) string {
 	if l.Rows {
 		return p.add(StepRows, l.Source, l.Target, []string{after},
-			fmt.Sprintf("no log on %s has the transactions that %s lacks, but its tables have their rows", l.Source, l.Target),
-			fmt.Sprintf("the gap is marked on %s; its tables equal those of %s, and it counts as having %s up to %s", l.Target, l.Source, p.Node, l.To))
+			fmt.Sprintf("%s no longer has the WAL of the transactions that %s is missing, but its tables have the resulting rows", l.Source, l.Target),
+			fmt.Sprintf("the recovery is recorded on %s; its tables equal those of %s, and its replication origin for %s is at LSN %s", l.Target, l.Source, p.Node, l.To))
 	}
 	cloned := p.add(StepClone, l.Source, l.Target, []string{after},
 		fmt.Sprintf("slot %s on %s holds the WAL that %s needs", l.Slot, l.Source, l.Target),
-		fmt.Sprintf("the gap is marked on %s, and %s is a copy of the slot", l.Target, l.Clone))
+		fmt.Sprintf("the recovery is recorded on %s, and %s is a copy of the slot", l.Target, l.Clone))
 	advanced := p.add(StepAdvance, l.Source, l.Target, []string{cloned},
-		"the clone may begin long before the gap",
-		"the clone is at the newest position known to be before the gap")
+		"the copied slot may begin long before the missing transactions",
+		"the copied slot is at the latest LSN known to precede the missing transactions")
 	return p.add(StepSubscribe, l.Source, l.Target, []string{advanced},
-		fmt.Sprintf("%s has applied %s up to %s or later", l.Target, p.Node, l.From),
-		fmt.Sprintf("%s has applied %s up to %s, each transaction once and in order", l.Target, p.Node, l.To))
+		fmt.Sprintf("%s has applied the transactions from %s up to LSN %s or later", l.Target, p.Node, l.From),
+		fmt.Sprintf("%s has applied the transactions from %s up to LSN %s, each once and in order", l.Target, p.Node, l.To))
 }
 
 // Without returns the plan after healing target has failed: target is removed from Lanes and Survivors. The steps stay, so that

@@ -36,7 +36,7 @@ func alive(t Trigger, obs topology.Observation, without []string) ([]topology.No
 		}
 		if !n.Reachable {
 			return nil, refuse(NodeUnreachable, n.Name, "see "+n.Name+" in: healer status",
-				"%s is not judged lost, but it cannot be read (%s): it is not known what it has",
+				"%s has not been declared failed, but cannot be queried (%s), so it is not known which transactions it has",
 				n.Name, n.Problem).wait(true)
 		}
 		out = append(out, n)
@@ -63,14 +63,14 @@ func survivors(t Trigger, nodes []topology.NodeState) ([]survivor, *Refusal) {
 			continue
 		}
 		if f, blocked := n.Blocked(); blocked {
-			return nil, refuse(NodeNotReady, n.Name, f.Remedy, "%s cannot take part: %s (%s)", n.Name, f.Detail, f.Code)
+			return nil, refuse(NodeNotReady, n.Name, f.Remedy, "%s is not ready: %s (%s)", n.Name, f.Detail, f.Code)
 		}
 		s := survivor{NodeState: n, sub: sub}
 		marked := hasFence(n, t.Node, sub.Name)
 		if !sub.Enabled && !marked && !sub.Halted && !sub.TakenOver() {
 			return nil, refuse(SubscriptionDisabled, n.Name,
-				"on "+n.Name+": "+sub.Enable+"; then Healer goes on by itself",
-				"subscription %s of %s, which reads from %s, was disabled by somebody else: Healer leaves it alone",
+				"on "+n.Name+": "+sub.Enable+"; Healer then continues automatically",
+				"subscription %s on %s, which replicates from %s, was disabled by somebody else, so Healer does not change it",
 				sub.Name, n.Name, t.Node)
 		}
 		s.fenced = marked && !sub.Enabled && sub.Worker != topology.WorkerIdle && sub.Worker != topology.WorkerBusy
@@ -123,13 +123,13 @@ func subscriptionTo(n topology.NodeState, provider string) (topology.Subscriptio
 	}
 	switch {
 	case len(found) > 1:
-		return topology.Subscription{}, false, refuse(ManySubscriptions, n.Name, "join them into one subscription on "+n.Name,
-			"%s has %d subscriptions to %s: their gaps differ and only one can be healed", n.Name, len(found), provider)
+		return topology.Subscription{}, false, refuse(ManySubscriptions, n.Name, "combine them into one subscription on "+n.Name,
+			"%s has %d subscriptions to %s, but Healer can recover only one subscription per pair of nodes", n.Name, len(found), provider)
 	case len(found) == 1:
 		return found[0], true, nil
 	case unknown != "":
 		return topology.Subscription{}, false, refuse(ProviderUnknown, n.Name, "see "+n.Name+" in: healer status",
-			"nobody knows which node subscription %s of %s reads from: it may be %s", unknown, n.Name, provider).wait(true)
+			"cannot tell which node is the publisher of subscription %s on %s: it may be %s", unknown, n.Name, provider).wait(true)
 	}
 	return topology.Subscription{}, false, nil
 }

@@ -11,17 +11,17 @@ import (
 // begin plans the first round of a relay, through the first suitable node in name order.
 func (r relayer) begin(e linkEnds, cause topology.CauseKind) (RelayedLink, *Refusal) {
 	if e.target.Engine != "" {
-		return RelayedLink{}, r.noRelay(e, "links of "+e.target.Engine+" are not relayed")
+		return RelayedLink{}, r.noRelay(e, "relaying is not supported with "+e.target.Engine)
 	}
 	if f, blocked := e.target.Blocked(); blocked {
-		return RelayedLink{}, refuse(NodeNotReady, e.Subscriber, f.Remedy, "%s cannot take part: %s (%s)", e.Subscriber, f.Detail, f.Code)
+		return RelayedLink{}, refuse(NodeNotReady, e.Subscriber, f.Remedy, "%s is not ready: %s (%s)", e.Subscriber, f.Detail, f.Code)
 	}
 	from, known := appliedUpTo(e.target, r.Memory[e.Provider])
 	if slot, _ := slotFor(e.provider, e.target.sub, e.Subscriber); e.target.sub.Progress == 0 && slot.Confirmed != 0 {
 		from, known = max(from, slot.Confirmed), true
 	}
 	if !known {
-		return RelayedLink{}, r.noRelay(e, "nothing shows from where on "+e.Subscriber+" lacks them")
+		return RelayedLink{}, r.noRelay(e, "the last LSN that "+e.Subscriber+" has applied is not known")
 	}
 	var whys []string
 	wait := false
@@ -31,7 +31,7 @@ func (r relayer) begin(e linkEnds, cause topology.CauseKind) (RelayedLink, *Refu
 		}
 		l, in := r.through(e, via)
 		if flow, _ := r.Flows.Of(e.Provider, via.Name); in == nil && flow.State.Stopped() {
-			in = &obstacle{reason: NodeNotReady, why: via.Name + " does not get them either"}
+			in = &obstacle{reason: NodeNotReady, why: via.Name + " is not receiving them either"}
 		}
 		if in == nil {
 			l.Begin, l.From, l.Carry, l.Try, l.End = cause, from, true, l.Renew || r.q.ByHand, r.q.ByHand
@@ -62,15 +62,15 @@ func (r relayer) through(e linkEnds, via topology.NodeState) (RelayedLink, *obst
 	switch {
 	case !via.Reachable, via.InRecovery, blocked, r.Fenced(via.Name), r.Replaced(via.Name), r.unchecked(via.Name):
 		l.Slot, l.Clone = "", ""
-		in = &obstacle{reason: NodeNotReady, why: via.Name + " does not take part now"}
+		in = &obstacle{reason: NodeNotReady, why: via.Name + " is not available now"}
 	case reads && (linkEnds{Direction{e.Provider, via.Name}, e.provider, source}).slotGone():
-		in = &obstacle{why: "the slot of " + via.Name + " on " + e.Provider + " is gone too"}
+		in = &obstacle{why: "the slot for " + via.Name + " on " + e.Provider + " is gone too"}
 	case !reads, !sub.Enabled, sub.Relayed():
-		in = &obstacle{reason: NodeNotReady, why: via.Name + " does not read from " + e.Provider}
+		in = &obstacle{reason: NodeNotReady, why: via.Name + " is not replicating from " + e.Provider}
 	case sub.Skipped:
-		in = &obstacle{why: via.Name + " has skipped one of them"}
+		in = &obstacle{why: via.Name + " has skipped one of the transactions"}
 	case !slices.Equal(slices.Sorted(slices.Values(sub.Publications)), slices.Sorted(slices.Values(e.target.sub.Publications))):
-		in = &obstacle{why: via.Name + " subscribes to other publications than " + e.Subscriber}
+		in = &obstacle{why: via.Name + " and " + e.Subscriber + " subscribe to different publications"}
 	}
 	return l, in
 }
@@ -108,26 +108,28 @@ func (r relayer) forbidden(e linkEnds, via string) *Refusal {
 	for _, node := range []string{e.Provider, e.Subscriber, via} {
 		switch pol := r.Orders.For(node, r.Observation); {
 		case slices.Contains(pol.Maintenance, node):
-			return refuse(Maintained, node, "healer node maintenance "+node+" --end", "link %s is not healed while %s is in maintenance", e.Direction, node).wait(true)
+			return refuse(Maintained, node, "healer node maintenance "+node+" --end", "link %s is not repaired while %s is in maintenance", e.Direction, node).wait(true)
 		case pol.Paused:
-			return refuse(IsPaused, "", "healer resume", "link %s is not healed while Healer is paused", e.Direction).wait(true)
+			return refuse(IsPaused, "", "healer resume", "link %s is not repaired while Healer is paused", e.Direction).wait(true)
 		case pol.Mode == ModeAdvise:
-			return refuse(ModeAdvises, "", "healer link heal --dry-run", "in mode advise agents do not relay link %s", e.Direction).wait(true)
+			return refuse(ModeAdvises, "", "healer link heal --dry-run", "link %s is broken, and agents do not relay it through a third node in mode advise",
+				e.Direction).wait(true)
 		case pol.Mode != ModeAuto:
-			return refuse(ModeObserves, "", "healer link heal --dry-run", "in mode observe agents do not relay link %s", e.Direction)
+			return refuse(ModeObserves, "", "healer link heal --dry-run", "link %s is broken, and agents do not relay it through a third node in mode observe", e.Direction)
 		}
 	}
 	return nil
 }
 
 func (r relayer) noRelay(e linkEnds, why string) *Refusal {
-	const format = "no third node can pass on the transactions of %s to %s: %s"
+	const format = "cannot relay the transactions from %s to %s through a third node: %s"
 	if !e.slotGone() {
-		return refuse(NoRelay, e.Subscriber, "restore the route from "+e.Subscriber+" to "+e.Provider+": the subscription then catches up by itself",
+		return refuse(NoRelay, e.Subscriber, "restore the network connection from "+e.Subscriber+" to "+e.Provider+
+			": the subscription then catches up by itself",
 			format, e.Provider, e.Subscriber, why)
 	}
 	node := endToReadmit(e, r.Observation)
-	return refuse(NoRelay, node, "make new slots and merge the rows: healer node readmit "+node+" --dry-run", format, e.Provider, e.Subscriber, why)
+	return refuse(NoRelay, node, "recreate the slots and reconcile the rows: healer node readmit "+node+" --dry-run", format, e.Provider, e.Subscriber, why)
 }
 
 // linksWithoutSlot lists the links from or to a node whose subscription tries to read from a slot that is gone.

@@ -27,12 +27,12 @@ func unsentBytes(node string, lost []string, obs topology.Observation, m topolog
 	}
 	switch {
 	case m.End.Flushed == 0:
-		return topology.Unsent{UnsentUnknown: "no agent that is left has heard how far " + node + " had written its log"}
+		return topology.Unsent{UnsentUnknown: "no remaining agent knows the last WAL position of " + node}
 	case m.Identity.Known() && m.Identity.SystemID != m.End.Identity.SystemID:
-		return topology.Unsent{UnsentUnknown: fmt.Sprintf("the log last reported is that of another server (system identifier %d) than %s was (%d)",
+		return topology.Unsent{UnsentUnknown: fmt.Sprintf("the last reported WAL position belongs to a different server (system identifier %d) than %s (%d)",
 			m.End.Identity.SystemID, node, m.Identity.SystemID)}
 	case held == 0:
-		return topology.Unsent{UnsentUnknown: "no survivor that can be read has received anything of " + node, UnsentAsOf: m.End.At}
+		return topology.Unsent{UnsentUnknown: "no reachable node has received any transaction from " + node, UnsentAsOf: m.End.At}
 	}
 	bytes := int64(0)
 	if m.End.Flushed > held {

@@ -71,5 +71,5 @@ func anotherServer(server topology.NodeState, obs topology.Observation, m topolo
 	if !looksUpgraded(server, obs, m) {
 		return rebuild(server)
 	}
-	return "if it went through pg_upgrade, announce that now: healer node maintenance " + server.Name + " --for 10s; else: " + rebuild(server)
+	return "if it was upgraded with pg_upgrade, tell Healer now: healer node maintenance " + server.Name + " --for 10s; otherwise: " + rebuild(server)
 }

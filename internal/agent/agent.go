@@ -102,14 +102,15 @@ type closer struct {
 // cannot start; later problems are shown in its status instead.
 func Run(ctx context.Context, o Options) error {
 	if len(o.Config.Nodes) == 1 {
-		return commandFault("single_node", "add a second one first: healer node add NAME --dsn DSN --dry-run", "cluster %s has only one node", o.Config.Cluster)
+		return commandFault("single_node", "add a second node first: healer node add NAME --dsn DSN --dry-run", "cluster %s has only one node", o.Config.Cluster)
 	}
 	a, err := open(ctx, o)
 	if err != nil {
 		return err
 	}
 	if a.working.Load().orders.adviceOnly() {
-		a.log.Warn("plans are shown and not run", "why", adviceOnlyText, "remedy", "add a witness to the cluster file")
+		a.log.Warn("plans are not run without an operator's approval", "why", adviceOnlyText, "remedy",
+			"add a witness (an agent without a database, on a third host) to the configuration file")
 	}
 	a.log.Info("agent is running", "witness", a.witness, "cluster", a.cfg.Cluster, "mode", a.cfg.Mode, "api", a.api.Addr(), "version", a.version)
 	var running atomic.Pointer[Agent]
@@ -256,7 +257,7 @@ func (a *Agent) openControl(context.Context, Options) error {
 	path := a.dir.file("control.json")
 	var saved []control.Entry
 	if err := readJSON(path, &saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return dirFault("control", "remove the file: this agent gets the current orders from the others", err)
+		return dirFault("control", "remove the file: this agent then gets the current pauses, approvals and maintenances from the other agents", err)
 	}
 	a.control = control.NewStore(saved, func(es []control.Entry) error { return writeJSON(path, es) })
 	return nil

@@ -55,8 +55,8 @@ func tokenIn(key, file string) (api.TokenSource, error) {
 	}
 	if _, err := read(); err != nil {
 		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: "api_token", Err: fmt.Errorf("the API's token: %w", err),
-			Hint: "write a token into the file of `" + key + "`, readable for the agent's user alone: `healer secure` makes one",
+			Class: topology.Permanent, Code: "api_token", Err: fmt.Errorf("read the API token: %w", err),
+			Hint: "write a token into the file that `" + key + "` names, and make it readable only by the agent's user; `healer secure` creates one",
 		}
 	}
 	return read, nil
@@ -87,8 +87,8 @@ func (a *Agent) certificate(endpoint string, f tlsfile.Files) (*tlsfile.Source, 
 	src, err := tlsfile.Open(f)
 	if err != nil {
 		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: endpoint + "_tls", Err: fmt.Errorf("TLS of the %s: %w", endpoint, err),
-			Hint: "check the files of `" + endpoint + ".tls`: PEM, and the key readable for the agent's user alone",
+			Class: topology.Permanent, Code: endpoint + "_tls", Err: fmt.Errorf("load the TLS files for %s: %w", endpoint, err),
+			Hint: "check the files under `" + endpoint + ".tls`: they must be in PEM format, and the key must be readable only by the agent's user",
 		}
 	}
 	a.certificates = append(a.certificates, endpointCertificate{endpoint, src})

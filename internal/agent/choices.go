@@ -75,19 +75,20 @@ func (all choices) named(id string) *choice {
 // keep handles an operator's command that says which node's rows to keep.
 func (c *controller) keep(r api.SteerRequest, now time.Time) (commandResult, error) {
 	if r.Node == "" || r.Choice == "" {
-		return commandResult{}, commandFault("bad_request", "the status has the choices with its refusals", "give both `node` and `choice`")
+		return commandResult{}, commandFault("bad_request", "take the value of `choice` from the refusal in the agent's status", "give both `node` and `choice`")
 	}
 	w := c.observer.last()
 	open := choicesIn(w.Observation).named(r.Choice)
 	switch {
 	case open == nil:
-		return commandResult{}, commandFault("questions_changed", "look at the questions as they are now", "the open questions have changed, or are answered")
+		return commandResult{}, commandFault("questions_changed", "run healer status to see the duplicates that are open now",
+			"the duplicate rows that wait for a decision have changed, or the decision has already been made")
 	case !slices.Contains(open.Nodes, r.Node):
-		return commandResult{}, commandFault("bad_request", "name one of "+strings.Join(open.Nodes, ", "), "the questions are not about rows of %q", r.Node)
+		return commandResult{}, commandFault("bad_request", "name one of "+strings.Join(open.Nodes, ", "), "none of these duplicate rows comes from node %q", r.Node)
 	}
 	for _, e := range c.control.Active(now) {
 		if earlier := control.PlanOf(e.Subject); e.Kind == control.Choice && earlier.ID == r.Choice && earlier.Node != r.Node {
-			return commandResult{}, commandFault("already_chosen", "see `healer status`", "the rows of %s have been chosen already", earlier.Node)
+			return commandResult{}, commandFault("already_chosen", "see `healer status`", "an operator has already chosen to keep the rows of %s", earlier.Node)
 		}
 	}
 	if refusal := w.ChoiceCase(r.Node, r.Choice).Refusal; refusal != nil {
@@ -96,7 +97,7 @@ func (c *controller) keep(r api.SteerRequest, now time.Time) (commandResult, err
 	expires := now.Add(schedule.MaxWait(schedule.OperatorChoice, schedule.RunningLinkPlan)).UTC()
 	return commandResult{
 		[]control.Entry{{Kind: control.Choice, Subject: control.Plan{Node: r.Node, ID: r.Choice}.Subject(), Until: expires}},
-		fmt.Sprintf("chosen: in %s the rows of %s stay, and the others are saved", cmp.Or(open.Table, "all tables"), r.Node),
+		fmt.Sprintf("chosen: of the duplicates in %s, the rows of %s are kept; the others are saved and then replaced", cmp.Or(open.Table, "all tables"), r.Node),
 	}, nil
 }
 
@@ -123,12 +124,12 @@ func (s *scheduler) answerQuestions(ctx context.Context, w planner.World) {
 
 // runChoice runs the plan for a choice. It then ends the operator's order, unless another attempt may get further.
 func (s *scheduler) runChoice(ctx context.Context, e control.Entry, job workflow.Job) {
-	s.log.Info("an operator has chosen whose rows stay", "node", job.Trigger.Asked.Keep, "tables", job.KeepIn, "by", e.By, "reason", e.Reason)
+	s.log.Info("an operator has chosen which node's duplicate rows to keep", "node", job.Trigger.Asked.Keep, "tables", job.KeepIn, "by", e.By, "reason", e.Reason)
 	out := workflow.Run(ctx, s.runEnv, job)
 	if ctx.Err() == nil && out.State != executor.Yielded && !out.Replan {
 		e.Ended = true
 		if _, err := s.orders.control.Set(e, time.Now()); err != nil {
-			s.log.Warn("cannot end an operator's choice", "error", err)
+			s.log.Warn("cannot record that the operator's choice between duplicate rows has been carried out", "error", err)
 		}
 	}
 	s.table.Ended(job.Plan, out.Outcome, time.Now())

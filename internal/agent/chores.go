@@ -41,15 +41,15 @@ func (c *chores) do(ctx context.Context, w planner.World, d planner.Decision) {
 	}
 	for _, node := range d.Chores.Upgraded {
 		if err := c.engine.AcceptUpgrade(ctx, w.Observation, node); err != nil {
-			c.log.Warn("cannot accept an upgraded server: tried again at the next pass", "node", node, "error", err)
+			c.log.Warn("cannot accept a server after pg_upgrade; will retry", "node", node, "error", err)
 			continue
 		}
-		c.log.Info("a server is accepted after pg_upgrade: its rows are compared when the maintenance has ended", "node", node)
+		c.log.Info("accepted a server after pg_upgrade; its rows will be compared when the maintenance ends", "node", node)
 		c.passes.now()
 	}
 	for _, node := range d.Chores.Proven {
 		if err := c.engine.MarkProven(ctx, node, w.Memory[node].Proof.Of); err != nil {
-			c.log.Warn("cannot mark a promoted node as checked: tried again at the next pass", "node", node, "error", err)
+			c.log.Warn("cannot record that a promoted node has passed the check for lost transactions; will retry", "node", node, "error", err)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func (c *chores) markBacklog(ctx context.Context, of planner.Backlog) {
 		owe = c.engine.OweDelayed
 	}
 	if err := owe(ctx, of.On, of.Node, of.From); err != nil && ctx.Err() == nil {
-		c.log.Warn("cannot mark that a node is away or behind: tried again at the next pass", "node", of.Node, "on", of.On, "error", err)
+		c.log.Warn("cannot record that a node is down or lagging, so that its rows are compared later; will retry", "node", of.Node, "on", of.On, "error", err)
 	}
 }
 
@@ -80,7 +80,7 @@ func (c *chores) resumeHalted(ctx context.Context, w planner.World, r planner.Re
 		done, err = c.engine.Resume(ctx, c.node, r.Subscription.Name)
 	}
 	if err != nil || done {
-		c.log.Warn("a subscription that the extension had disabled at an error is enabled again",
+		c.log.Warn("re-enabling a subscription that the replication extension disabled after an error",
 			"node", c.node, "subscription", r.Subscription.Name, "at", r.Subscription.Progress, "error", err)
 	}
 }
@@ -90,10 +90,10 @@ func (c *chores) resumeHalted(ctx context.Context, w planner.World, r planner.Re
 func (c *chores) noteCrash(ctx context.Context, crash planner.Crash) {
 	if provider := crash.Subscription.Provider; crash.Mark {
 		if err := c.engine.Owe(ctx, provider, crash.Node, crash.Node); err != nil {
-			c.log.Warn("cannot mark that rows are to be compared: tried again at the next pass", "node", crash.Node, "on", provider, "error", err)
+			c.log.Warn("cannot record that the rows of a crashed server must be compared; will retry", "node", crash.Node, "on", provider, "error", err)
 			return
 		}
-		c.log.Warn("a server has crashed, and gets transactions again: all rows are compared", "node", crash.Node, "from", provider)
+		c.log.Warn("a server has crashed and is receiving some transactions a second time; all its rows will be compared", "node", crash.Node, "from", provider)
 		c.passes.now()
 	}
 	c.memory.learnCrash(crash)

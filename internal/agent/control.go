@@ -44,7 +44,7 @@ func (c *controller) applyOrders(ctx context.Context) {
 	checked := time.Now()
 	for {
 		if err := c.repairs.TakeApprovals(); err != nil {
-			c.log.Warn("cannot take an approval from the data directory", "error", err)
+			c.log.Warn("cannot read a repair approval from the data directory", "error", err)
 		}
 		if changes := c.control.Changes(); len(changes) > 0 {
 			c.gossip.SendControl(changes)
@@ -56,7 +56,7 @@ func (c *controller) applyOrders(ctx context.Context) {
 		}
 		checked = c.publishExpired(checked)
 		if err := c.control.Save(time.Now()); err != nil {
-			c.log.Warn("cannot save operators' orders", "error", err)
+			c.log.Warn("cannot save operators' commands (pause, approval, maintenance) in the data directory", "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -112,16 +112,16 @@ func (c *controller) Maintenance(ctx context.Context, r api.MaintenanceRequest) 
 	switch {
 	case !slices.Contains(c.cfg.Names(), r.Node):
 		return control.Entry{}, commandFault("node_unknown", fmt.Sprintf("name one of %s", strings.Join(c.cfg.Names(), ", ")),
-			"node %q is not in the file of cluster %s", r.Node, c.cfg.Cluster)
+			"node %q is not in the configuration file of cluster %s", r.Node, c.cfg.Cluster)
 	case r.End && length != 0:
-		return control.Entry{}, commandFault("bad_request", "leave one of the two out", "`for` and `end` do not go together")
+		return control.Entry{}, commandFault("bad_request", "give only one of them", "`for` and `end` cannot be used together")
 	case !r.End && (length < time.Second || length > maxMaintenance):
-		return control.Entry{}, commandFault("bad_request", fmt.Sprintf("give it between 1s and %s", maxMaintenance),
-			"a maintenance of %s is too short or too long", length)
+		return control.Entry{}, commandFault("bad_request", fmt.Sprintf("give a duration between 1s and %s", maxMaintenance),
+			"maintenance duration %s is out of range", length)
 	}
 	e := control.Entry{Kind: control.Maintenance, Subject: r.Node, By: r.By, Reason: r.Reason, Ended: r.End}
 	if _, on := c.control.Get(e.Kind, e.Subject, now); r.End && !on {
-		return control.Entry{}, commandFault("not_in_maintenance", "`healer status` shows what is in force",
+		return control.Entry{}, commandFault("not_in_maintenance", "`healer status` shows which nodes are under maintenance",
 			"node %s is not under maintenance", r.Node)
 	}
 	if !r.End {
@@ -132,12 +132,12 @@ func (c *controller) Maintenance(ctx context.Context, r api.MaintenanceRequest) 
 		return e, nil
 	}
 	if !r.End && c.role.member.View().Node == r.Node && !c.role.schemaReplicated(ctx, r.Node, schedule.Handover) {
-		return control.Entry{}, commandFault("successor_behind", "try again when `healer status` no longer shows it",
-			"a schema change of the primary %s is still being carried to the other nodes, which its maintenance would stop", r.Node)
+		return control.Entry{}, commandFault("successor_behind", "try again when `healer status` no longer shows the schema change",
+			"cannot start maintenance on the primary %s: one of its schema changes is still being replicated to the other nodes", r.Node)
 	}
 	set, err := c.control.Set(e, now)
 	if err != nil {
-		return control.Entry{}, commandFault("not_saved", "correct the request, or see that the agent can write to its data directory", "%w", err)
+		return control.Entry{}, commandFault("not_saved", "correct the request, or check that the agent can write to its data directory", "%w", err)
 	}
 	if !r.End {
 		c.role.awaitMoved(ctx, r.Node)

@@ -29,14 +29,14 @@ type owner struct {
 // openDataDir creates or reuses an agent's data directory. It fails if the directory belongs to another agent or is in use.
 func openDataDir(path, cluster, node string) (*dataDir, error) {
 	if err := atomicfile.MkdirAll(path); err != nil {
-		return nil, dirFault("data_dir", "give --data-dir a directory that this user may write", err)
+		return nil, dirFault("data_dir", "set --data-dir to a directory that this user can write to", err)
 	}
 	if err := keepPrivate(path); err != nil {
-		return nil, dirFault("data_dir", "give --data-dir a directory of this user's own: chmod 0700 "+path, err)
+		return nil, dirFault("data_dir", "set --data-dir to a directory that this user owns, and run: chmod 0700 "+path, err)
 	}
 	lock, err := os.OpenFile(filepath.Join(path, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, dirFault("data_dir", "give --data-dir a directory that this user may write", err)
+		return nil, dirFault("data_dir", "set --data-dir to a directory that this user can write to", err)
 	}
 	// The kernel releases the lock when the process ends.
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
@@ -74,7 +74,7 @@ func (d *dataDir) claim(want owner) error {
 		return dirFault("data_dir", "restore agent.json or start with an empty --data-dir", err)
 	case got != want:
 		return dirFault("data_dir_foreign",
-			"give --data-dir the directory of this agent, or an empty one",
+			"set --data-dir to this agent's own directory, or to an empty one",
 			fmt.Errorf("data directory %s belongs to node %s of cluster %s, not to node %s of cluster %s",
 				d.path, got.Node, got.Cluster, want.Node, want.Cluster))
 	default:

@@ -46,15 +46,16 @@ func (d *schemaSync) keepTriggers(ctx context.Context) {
 		case err != nil:
 			again = time.Now().Add(triggersRetried)
 			if err.Error() != reported && ctx.Err() == nil {
-				d.log.Warn("the event triggers are not in place, so schema changes are carried by comparing the catalogs", "error", err)
+				d.log.Warn("cannot set up the event triggers, so schema changes are replicated later, by comparing the catalogs", "error", err)
 			}
 			reported = err.Error()
 		case changed && m.Settings.Record && !journal.Recordable(m.Nodes):
 			reported = ""
-			d.log.Warn("schema changes are not recorded, because a node's release of PostgreSQL cannot apply them safely: healer doctor names the one to install")
+			d.log.Warn("the event triggers do not record schema changes, " +
+				"because a node's PostgreSQL version cannot apply them safely; healer doctor names the version to install")
 		case changed:
 			reported = ""
-			d.log.Info("the event triggers are as the cluster's file says", "recording", m.Settings.Record)
+			d.log.Info("the event triggers now match the configuration file", "recording", m.Settings.Record)
 		}
 	}
 }

@@ -76,7 +76,7 @@ func (d *discards) read(ctx context.Context, obs topology.Observation) {
 	}
 	found, err := subtables.ReadDiscarded(ctx, d.engine, obs.Nodes, d.since)
 	if err != nil { // keep the earlier findings of links that could not be read
-		d.log.Debug("the exception logs are not read", "error", err)
+		d.log.Debug("cannot read spock.exception_log", "error", err)
 		d.applied, found = nil, slices.Concat(found, d.others(found))
 	} else {
 		d.applied = applied
@@ -127,13 +127,13 @@ func (d *discards) compareIfDue(ctx context.Context) {
 	d.due = time.Now().Add(pause)
 	switch {
 	case err == nil:
-		d.log.Info("the rows of discarded transactions are equal", "repaired", repaired)
+		d.log.Info("the rows changed by transactions that Spock discarded are equal on all nodes", "repaired", repaired)
 		d.since.Pass(d.open)
 		d.applied, d.failures, d.problem = nil, 0, ""
 		d.read(ctx, obs) // more may have been discarded meanwhile
 	case ctx.Err() == nil && err.Error() != d.problem:
 		d.problem = err.Error()
-		d.log.Warn("the rows of discarded transactions are not equal: compared again later", "repaired", repaired, "error", err)
+		d.log.Warn("the rows changed by transactions that Spock discarded differ between nodes; will compare them again", "repaired", repaired, "error", err)
 	}
 }
 

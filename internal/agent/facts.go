@@ -101,7 +101,7 @@ func (f *facts) readCollations(ctx context.Context, n topology.NodeState) (again
 	found, err := f.survey.Collations(ctx, n)
 	soon := began.Add(max(collationsRecheck, recheckFactor*time.Since(began)))
 	if err != nil {
-		f.log.Debug("collations are not read", "node", n.Name, "error", err)
+		f.log.Debug("cannot read the collation versions", "node", n.Name, "error", err)
 		return soon
 	}
 	f.mu.Lock()

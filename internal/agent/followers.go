@@ -81,10 +81,10 @@ func (s *scheduler) unblock(ctx context.Context, node string) {
 	defer cancel()
 	pids, err := access.EndBlockers(ctx, s.servers[node])
 	if err != nil {
-		s.log.Debug("cannot look for sessions that hold up replication", "node", node, "error", err)
+		s.log.Debug("cannot look for sessions that block replication", "node", node, "error", err)
 	}
 	if len(pids) > 0 {
-		s.log.Warn("sessions are terminated, because their locks held up the primary's changes", "node", node, "pids", pids)
+		s.log.Warn("terminated sessions whose locks blocked replication from the primary", "node", node, "pids", pids)
 	}
 }
 

@@ -19,8 +19,9 @@ func (a *Agent) onConflict(k gossip.Conflict) {
 	if a.gossip.Status().Refused {
 		a.fail(&topology.Fault{
 			Class: topology.Conflict, Code: "name_in_use", Node: k.Name,
-			Err: fmt.Errorf("the agent at %s, which runs since %s, holds the name %s", k.Holder.Addr, k.Holder.Since.UTC().Format(time.RFC3339), k.Name),
-			Hint: fmt.Sprintf("run one agent for each node: stop that one, or give this one the --node that it is for; if %s has moved here, wait until its old agent has ended",
+			Err: fmt.Errorf("another agent, at %s and running since %s, already uses the name %s", k.Holder.Addr, k.Holder.Since.UTC().Format(time.RFC3339), k.Name),
+			Hint: fmt.Sprintf("run only one agent per node: stop the other agent, or correct --node for this one; "+
+				"if %s has moved to this host, wait until its old agent has stopped",
 				k.Name),
 		})
 		return

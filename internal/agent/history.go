@@ -33,7 +33,7 @@ type history struct {
 func (h *history) recall() {
 	runs, err := h.journal.History()
 	if err != nil {
-		h.log.Warn("the journal cannot be read whole", "error", err)
+		h.log.Warn("cannot read all of the journal of runs, so the recovery history may be incomplete", "error", err)
 	}
 	for _, run := range runs {
 		h.show(run)

@@ -37,7 +37,7 @@ type jobs struct {
 func (w *work) openJobs(context.Context, Options) error {
 	dir, err := filepath.Abs(w.dir.path)
 	if err != nil {
-		return dirFault("data_dir", "give --data-dir an absolute path", err)
+		return dirFault("data_dir", "set --data-dir to an absolute path", err)
 	}
 	gate := repairs.ForAgent(w.cfg, w.engine, w.servers, repairs.Agent{
 		Name: w.node, DataDir: dir, Orders: w.orders.current, Control: w.control, Saved: w.reporter.reportSaved, Held: w.reporter.reportHeld,
@@ -140,7 +140,7 @@ func (w *work) follow(ctx context.Context) {
 		w.jobs.table.Follow(e, w.node)
 	})
 	if err != nil {
-		w.log.Warn("recoveries of other agents are not shown", "error", err)
+		w.log.Warn("cannot subscribe to the event stream, so this agent will not show recoveries that other agents run", "error", err)
 		return
 	}
 	<-ctx.Done()

@@ -50,9 +50,9 @@ func (a *Agent) resolveListenAddrs(ctx context.Context, _ Options) error {
 		}
 	}
 	if a.listenAddrs.gossip.Widened {
-		a.log.Warn("the agent's own name is a loopback address on this host, so it listens on all addresses",
+		a.log.Warn("the agent's host name resolves to a loopback address here, so the agent listens on all addresses",
 			"address", a.self.Gossip, "found_at", a.listenAddrs.gossip.Reached,
-			"remedy", "to listen on one address only, give the name that address in this host's /etc/hosts too")
+			"remedy", "to listen on one address only, map the host name to that address in this host's /etc/hosts")
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func checkLocks(ctx context.Context, o *observer) topology.Finding {
 		Remedy: fmt.Sprintf("on %s: SELECT pg_terminate_backend(%d)", o.node, h.PID),
 	}
 	if h.Ended {
-		f.Remedy = "the session has been ended. If it keeps coming back, on " + o.node + ": ALTER ROLE " + h.Role + " NOLOGIN"
+		f.Remedy = "Healer has terminated the session. If it keeps coming back, run on " + o.node + ": ALTER ROLE " + h.Role + " NOLOGIN"
 	}
 	return f
 }

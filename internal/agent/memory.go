@@ -54,7 +54,7 @@ func openMemory(path string, log *slog.Logger) (*memory, error) {
 	m := &memory{path: path, log: log}
 	err := readJSON(path, &m.state)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, dirFault("memory", "remove the file: the agent reads everything again while the nodes are alive", err)
+		return nil, dirFault("memory", "remove the file: the agent collects this information again from the nodes that are up", err)
 	}
 	if m.state.Nodes == nil {
 		m.state.Nodes = map[string]topology.Memory{}
@@ -134,7 +134,7 @@ func (m *memory) updateRewound(w planner.World) {
 			continue
 		}
 		if now != nil {
-			m.log.Error("node continues from an older state", "node", n.Name, "why", now.Why)
+			m.log.Error("node has lost transactions: it is running from an older state, such as a backup", "node", n.Name, "why", now.Why)
 		}
 		m.mu.Lock()
 		known := m.state.Nodes[n.Name]
@@ -263,7 +263,7 @@ func (m *memory) save() {
 		return
 	}
 	if err := writeJSON(m.path, m.state); err != nil {
-		m.log.Warn("cannot save the memory", "error", err)
+		m.log.Warn("cannot save what the agent knows about the nodes to its data directory", "error", err)
 		return
 	}
 	m.dirty, m.saved = false, time.Now()

@@ -69,7 +69,8 @@ func (c *chores) resumeMissed(ctx context.Context, w planner.World, r planner.Re
 		done, again := resume()
 		return done, errors.Join(err, again)
 	}
-	c.log.Warn("rows that an apply worker does not find are put there", "node", c.node, "subscription", sub.Name, "rows", len(m.rows), "deleted", len(m.placeholders))
+	c.log.Warn("inserted rows that an apply worker could not find, so that replication can continue",
+		"node", c.node, "subscription", sub.Name, "rows", len(m.rows), "deleted", len(m.placeholders))
 	tried.Failed(r.Brought(), false, w.Now)
 	done, err = resume()
 	if len(m.placeholders) == 0 {
@@ -150,7 +151,7 @@ func (m *missed) copy(ctx context.Context) error {
 			}
 		case m.lacks(differing[0]):
 			if err := m.supply(ctx, set); err != nil {
-				return fmt.Errorf("a row of %s cannot be put on %s: %w", row.TableName, m.node, err)
+				return fmt.Errorf("cannot copy a missing row of table %s to %s: %w", row.TableName, m.node, err)
 			}
 		}
 	}
@@ -241,7 +242,8 @@ func (m *missed) removePlaceholders(ctx context.Context) (failed error) {
 			Deleted: []bykey.Deletion{{Holder: m.provider, Author: m.provider, At: m.lacked}},
 		})
 		if err != nil {
-			failed = errors.Join(failed, fmt.Errorf("a row of %s that was put on %s for an apply worker may still be there: %w", row.TableName, m.node, err))
+			failed = errors.Join(failed, fmt.Errorf("cannot remove a placeholder row from table %s on %s, "+
+				"which Healer inserted so that an apply worker could continue: %w", row.TableName, m.node, err))
 		}
 	}
 	return failed

@@ -66,7 +66,7 @@ func maintenanceText(e control.Entry) string {
 }
 
 // adviceOnlyText explains why a cluster of two nodes without a witness is not healed automatically.
-const adviceOnlyText = "two nodes without a witness cannot tell a lost node from a lost network link"
+const adviceOnlyText = "with two nodes and no witness, an agent cannot tell a failed node from a network failure"
 
 // adviceOnly reports whether mode auto has to be reduced to advise, because one of two nodes without a witness is not a
 // majority. An operator can accept that risk with detection.quorum: half.
@@ -125,9 +125,9 @@ func (ord *orders) cancellations(node string) []control.Entry {
 func (ord *orders) endCancellations(nodes []string) {
 	for _, node := range nodes {
 		for _, e := range ord.cancellations(node) {
-			e.Ended, e.By, e.Reason = true, "healer", node+" takes part again"
+			e.Ended, e.By, e.Reason = true, "healer", node+" has rejoined"
 			if _, err := ord.control.Set(e, time.Now()); err != nil {
-				ord.log.Warn("cannot end a cancellation", "node", node, "error", err)
+				ord.log.Warn("cannot clear the cancellation of a recovery although the node has rejoined", "node", node, "error", err)
 			}
 		}
 	}

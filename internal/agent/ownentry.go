@@ -18,7 +18,7 @@ func ownEntry(o Options) (config.Witness, error) {
 		return n.Agent(), nil
 	case o.Witness && isNode:
 		return w, &topology.Fault{
-			Code: "not_a_witness", Hint: "leave --witness out, or name one of `witnesses`",
+			Code: "not_a_witness", Hint: "omit --witness, or name a member that is listed under `witnesses`",
 			Err: fmt.Errorf("%q is a node of cluster %s, not a witness", o.Node, o.Config.Cluster),
 		}
 	case isWitness:
@@ -28,12 +28,12 @@ func ownEntry(o Options) (config.Witness, error) {
 		}
 	case o.Witness:
 		return w, &topology.Fault{
-			Code: "witness_unknown", Hint: fmt.Sprintf("give --node one of %v, or list it under `witnesses`", o.Config.WitnessNames()),
-			Err: fmt.Errorf("witness %q is not in the file of cluster %s", o.Node, o.Config.Cluster),
+			Code: "witness_unknown", Hint: fmt.Sprintf("set --node to one of %v, or add the name under `witnesses`", o.Config.WitnessNames()),
+			Err: fmt.Errorf("witness %q is not in the configuration file of cluster %s", o.Node, o.Config.Cluster),
 		}
 	}
 	return w, &topology.Fault{
-		Code: "node_unknown", Hint: fmt.Sprintf("give --node one of %v", o.Config.Names()),
-		Err: fmt.Errorf("node %q is not in the file of cluster %s", o.Node, o.Config.Cluster),
+		Code: "node_unknown", Hint: fmt.Sprintf("set --node to one of %v", o.Config.Names()),
+		Err: fmt.Errorf("node %q is not in the configuration file of cluster %s", o.Node, o.Config.Cluster),
 	}
 }

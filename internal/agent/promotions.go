@@ -92,7 +92,7 @@ func (p *promotions) advance(ctx context.Context, n topology.NodeState) bool {
 		got, err = sequences.Protect(limited, job)
 	}
 	if len(got.Set) > 0 {
-		p.log.Info("sequences of a promoted or restored node are advanced", "node", n.Name, "next", got.Set)
+		p.log.Info("advanced the sequences of a promoted or restored node", "node", n.Name, "next", got.Set)
 	}
 	for _, note := range got.Notes {
 		p.log.Warn(note, "node", n.Name)
@@ -104,5 +104,6 @@ func (p *promotions) advance(ctx context.Context, n topology.NodeState) bool {
 }
 
 func (p *promotions) warn(node, why string) {
-	p.log.Warn("sequences of a promoted or restored node are not advanced", "node", node, "why", why, "remedy", "healer node promoted "+node)
+	p.log.Warn("cannot advance the sequences of a promoted or restored node, so it may generate values that are already in use",
+		"node", node, "why", why, "remedy", "healer node promoted "+node)
 }

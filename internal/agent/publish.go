@@ -56,12 +56,12 @@ func (rep *reporter) publishRefusal(p planner.Plan, r *planner.Refusal) {
 }
 
 func (rep *reporter) reportSaved(r topology.Repair) {
-	rep.log.Info("rows are saved before they are replaced", "repair", r.ID, "work", r.Work, "directory", r.Directory)
+	rep.log.Info("saved a copy of rows before replacing them", "repair", r.ID, "work", r.Work, "directory", r.Directory)
 	rep.report(events.Fact{Cluster: rep.cfg.Cluster, Kind: events.RepairSaved, Node: cmp.Or(r.Node, rep.node), Detail: []string{r.ID}}, r)
 }
 
 func (rep *reporter) reportHeld(h topology.HeldRepair) {
-	rep.log.Warn("a repair is held", "why", h.Why, "remedy", h.Remedy)
+	rep.log.Warn("a repair of rows is on hold", "why", h.Why, "remedy", h.Remedy)
 	rep.report(events.Fact{Cluster: rep.cfg.Cluster, Kind: events.RepairHeld, Node: cmp.Or(h.Node, rep.node), Detail: []string{h.ID, h.Since.Format(time.RFC3339Nano)}}, h)
 }
 
@@ -72,9 +72,9 @@ func (rep *reporter) reportFlow(c flow.Change) {
 	log := rep.log.With("provider", f.Provider, "subscriber", f.Subscriber, "subscription", f.Subscription)
 	fact := events.Fact{Cluster: rep.cfg.Cluster, Kind: events.LinkRestored, Node: f.Subscriber, Detail: []string{f.Provider, c.At.String()}}
 	if c.Restored {
-		log.Info("link delivers again")
+		log.Info("replication link is working again")
 	} else {
-		log.Warn("link has stopped", "cause", f.Cause.Kind, "why", f.Cause.Detail, "remedy", f.Cause.Remedy)
+		log.Warn("replication link has stopped", "cause", f.Cause.Kind, "why", f.Cause.Detail, "remedy", f.Cause.Remedy)
 		fact.Kind, fact.Detail = events.LinkStalled, append(fact.Detail, string(f.Cause.Kind))
 	}
 	rep.report(fact, f)

@@ -43,7 +43,7 @@ func (s *scheduler) watchQuestions(ctx context.Context) {
 		if s.acts.Load() {
 			published = s.publishQuestions(w.Observation, published)
 			if err := s.reviewQuestions(ctx, w); err != nil && ctx.Err() == nil {
-				s.log.Warn("cannot look at the open questions about duplicates", "error", err)
+				s.log.Warn("cannot check the duplicate rows that wait for an operator's decision", "error", err)
 			}
 		}
 		pause = max(questionsEvery, 10*time.Since(began))
@@ -154,8 +154,8 @@ func stoppedAtQuestions(obs topology.Observation, last *api.Refusal) (out []api.
 				return []api.Refusal{*last}
 			default:
 				out = append(out, api.Refusal{
-					Subject: n.Name, Reason: undecided, Node: n.Name, Remedy: "healer link heal names the rows",
-					Why: fmt.Sprintf("link %s -> %s is stopped at two rows that a person has to choose between", sub.Provider, n.Name),
+					Subject: n.Name, Reason: undecided, Node: n.Name, Remedy: "run healer link heal to see the rows",
+					Why: fmt.Sprintf("replication from %s to %s has stopped at two duplicate rows: an operator must choose which one to keep", sub.Provider, n.Name),
 				})
 			}
 		}
@@ -173,13 +173,13 @@ func markedRows(obs topology.Observation, open choices) (refusals []api.Refusal)
 		refusals = append(refusals, *r)
 	}
 	if more := len(asked) - shownQuestions; more > 0 {
-		why := fmt.Sprintf("%d more questions about duplicates are open", more)
+		why := fmt.Sprintf("%d more duplicates are waiting for an operator's decision", more)
 		refusals = append(refusals, api.Refusal{Subject: asked[shownQuestions].Nodes[1], Reason: undecided, Why: why, Remedy: list})
 	}
 	if busy := slices.DeleteFunc(all, func(d topology.Duplicate) bool { return d.State == topology.DuplicateAsked }); len(busy) > 0 {
 		refusals = append(refusals, api.Refusal{
 			Subject: busy[0].Nodes[1], Reason: string(topology.CauseDuplicateKey), Wait: true, Remedy: list,
-			Why: fmt.Sprintf("%d duplicates are not settled on all nodes yet, such as this one: %s", len(busy), busy[0]),
+			Why: fmt.Sprintf("%d duplicates are not yet resolved on all nodes, for example: %s", len(busy), busy[0]),
 		})
 	}
 	return refusals

@@ -15,26 +15,26 @@ func (c *controller) waiveQuorum(r api.SteerRequest, now time.Time) (commandResu
 	length := time.Duration(r.For)
 	switch {
 	case r.Node != "":
-		return commandResult{}, commandFault("bad_request", "leave it out", "`node`: a waiver holds for all nodes")
+		return commandResult{}, commandFault("bad_request", "omit `node`", "`node` cannot be given: waiving the quorum always applies to all nodes")
 	case length != 0 && (length < time.Second || length > maxPause):
-		return commandResult{}, commandFault("bad_request", fmt.Sprintf("give it between 1s and %s, or leave it out", maxPause),
-			"`for`: a waiver of %s is too short or too long", length)
+		return commandResult{}, commandFault("bad_request", fmt.Sprintf("give a duration between 1s and %s, or omit `for`", maxPause),
+			"`for`: waiver duration %s is out of range", length)
 	case c.cfg.Commit != config.CommitQuorum:
 		return commandResult{}, commandFault("commit_local", "if you have set synchronous_standby_names yourself, see docs/quorum.md#a-setting-of-your-own",
-			"commit is not quorum, so Healer does not change what commits wait for")
+			"there is no quorum to waive: `commit` is not set to quorum, so Healer does not manage synchronous_standby_names")
 	}
 	e, until := control.Entry{Kind: control.QuorumWaiver}, "`healer quorum require`"
 	if length > 0 {
 		e.Until = now.Add(length).UTC()
 		until = e.Until.Format(time.RFC3339)
 	}
-	return commandResult{[]control.Entry{e}, "commits wait for no other node until " + until +
-		", so a node that dies may take acknowledged ones along; sessions that wait now are ended"}, nil
+	return commandResult{[]control.Entry{e}, "commits do not wait for other nodes until " + until + ", so acknowledged " +
+		"commits can be lost if a node fails; sessions that are waiting now are terminated"}, nil
 }
 
 func (c *controller) requireQuorum(_ api.SteerRequest, now time.Time) (commandResult, error) {
 	if _, on := c.control.Get(control.QuorumWaiver, "", now); !on {
-		return commandResult{}, commandFault("not_waived", "`healer status` shows what is in force", "the quorum is not waived")
+		return commandResult{}, commandFault("not_waived", "`healer status` shows whether the quorum is waived", "the quorum is not waived")
 	}
 	return commandResult{[]control.Entry{{Kind: control.QuorumWaiver, Ended: true}}, "commits wait for a quorum again"}, nil
 }

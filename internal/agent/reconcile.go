@@ -125,7 +125,7 @@ func (s *scheduler) decide(ctx context.Context, w *planner.World) planner.Decisi
 		}
 		seen, err := workflow.Read(ctx, s.engine, seen, t.Node, d.Cases[i].Read)
 		if err != nil {
-			s.log.Warn("cannot plan", "kind", t.Kind, "node", t.Node, "error", err)
+			s.log.Warn("cannot make a plan", "kind", t.Kind, "node", t.Node, "error", err)
 			unread[id] = true
 			continue
 		}
@@ -138,7 +138,7 @@ func (s *scheduler) decide(ctx context.Context, w *planner.World) planner.Decisi
 func (s *scheduler) act(ctx context.Context, w planner.World, d planner.Decision) {
 	for _, node := range d.Admit {
 		if s.observer.detector.Admit(node) {
-			s.log.Info("node is admitted: nobody is fenced off from it", "node", node)
+			s.log.Info("node is a full member again: no subscription to it is disabled by Healer", "node", node)
 		}
 	}
 	s.chores.do(ctx, w, d)
@@ -204,7 +204,7 @@ func (s *scheduler) bar(ctx context.Context, w planner.World, c planner.Case) (a
 	for _, on := range c.Bar {
 		err := s.engine.Bar(ctx, on, node.Name, string(planner.BehindWatermark), node.Identity)
 		if err != nil && ctx.Err() == nil {
-			s.log.Warn("cannot mark a refused node: tried again at the next pass", "node", node.Name, "on", on, "error", err)
+			s.log.Warn("cannot record that a node must not rejoin; will retry", "node", node.Name, "on", on, "error", err)
 		}
 		all = all && err == nil
 	}
@@ -218,22 +218,22 @@ func (s *scheduler) release(ctx context.Context, c planner.Case) (done bool) {
 	defer cancel()
 	for _, l := range c.Release {
 		var err error
-		what := "clone " + l.Clone
+		what := "slot " + l.Clone
 		if l.Clone != "" {
 			err = s.engine.DropSlot(ctx, l.Node, l.Clone)
 		} else {
-			what = "gap mark of " + c.Trigger.Node
+			what = "record of the unfinished recovery of " + c.Trigger.Node
 			err = s.engine.UnmarkGap(ctx, l.Node, c.Trigger.Node, l.To)
 		}
 		switch {
 		case err == nil:
 			done = true
-			s.log.Info("released after a cancellation", "on", l.Node, "what", what)
+			s.log.Info("removed an object that a cancelled recovery left behind", "on", l.Node, "what", what)
 		case ctx.Err() == nil:
-			s.log.Warn("not released yet after a cancellation", "on", l.Node, "what", what, "error", err)
+			s.log.Warn("cannot remove an object that a cancelled recovery left behind; will retry", "on", l.Node, "what", what, "error", err)
 		}
 		if l.Carried != 0 {
-			s.log.Warn("rows that a cancelled recovery carried were not compared: run healer verify",
+			s.log.Warn("the rows that a cancelled recovery replayed were not compared between the nodes: run healer verify",
 				"node", c.Trigger.Node, "on", l.Node, "from", l.From, "to", l.Carried)
 		}
 	}
@@ -277,6 +277,6 @@ func (s *scheduler) endHolds(w planner.World, d planner.Decision) {
 		return c.Read == "" && c.Refusal == nil && c.Plan.Empty()
 	})
 	if err != nil {
-		s.log.Warn("cannot end the hold of a repair", "error", err)
+		s.log.Warn("cannot clear a repair that is on hold and no longer needed", "error", err)
 	}
 }

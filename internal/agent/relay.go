@@ -43,7 +43,7 @@ func (s *scheduler) relay(ctx context.Context) {
 		d, err := workflow.PlanRelay(reading, s.engine, w, planner.RelayRequest{Notes: s.table.RelayNotes()})
 		cancel()
 		if err != nil && ctx.Err() == nil {
-			s.log.Warn("cannot plan", "kind", planner.Relay, "error", err)
+			s.log.Warn("cannot make a plan", "kind", planner.Relay, "error", err)
 		}
 		s.refuseRelays(d.Refused, w.Now)
 		if !d.Plan.Empty() && !s.observer.last().RouteIsBack(d.Plan) {
@@ -78,7 +78,7 @@ func (s *scheduler) checkNoNewLoss(planned planner.World, p planner.Plan) error 
 		slices.ContainsFunc(p.Survivors, now.Fenced) ||
 		slices.ContainsFunc(p.Relays, func(l planner.RelayedLink) bool { return !now.MayRelay(l.Direction()) })
 	if s.table.Yields(schedule.RelayRound, schedule.NewNodeLoss, loss, now.Now) {
-		return errors.New("the plan for a node comes first")
+		return errors.New("relaying is interrupted, because a node has failed or changed its state and is dealt with first")
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func (s *scheduler) concludeRound(l planner.RelayedLink, flow topology.Flow, res
 	total.TransactionsApplied += res.Transactions
 	total.RowsRepaired += res.Repaired
 	if l.Begin != "" && res.Marked && !res.Ended {
-		s.log.Warn("link is relayed", "link", d.String(), "via", l.Source, "cause", l.Begin)
+		s.log.Warn("a broken replication link is being relayed through a third node", "link", d.String(), "via", l.Source, "cause", l.Begin)
 		fact.Kind = events.LinkRelayed
 		s.reporter.report(fact, flow)
 	}
@@ -106,7 +106,7 @@ func (s *scheduler) concludeRound(l planner.RelayedLink, flow topology.Flow, res
 		return
 	}
 	delete(s.relayTotals, d)
-	s.log.Info("relay has ended", "link", d.String(), "connected", res.Connected, "transactions", total.TransactionsApplied)
+	s.log.Info("replication link is no longer relayed through a third node", "link", d.String(), "connected", res.Connected, "transactions", total.TransactionsApplied)
 	if res.Connected {
 		total.Links, total.Run, total.DurationMS = topology.Flows{flow}, out.Run, time.Since(total.began).Milliseconds()
 		fact.Kind = events.LinkHealed
@@ -118,7 +118,7 @@ func (s *scheduler) concludeRound(l planner.RelayedLink, flow topology.Flow, res
 func (s *scheduler) refuseRelays(refused map[planner.Direction]*planner.Refusal, now time.Time) {
 	for _, d := range s.table.RefuseRelays(refused, now) {
 		p, r := planner.Plan{ID: d.PlanID(s.cfg.Cluster), Kind: planner.Link, Cluster: s.cfg.Cluster, Node: d.Subscriber}, refused[d]
-		s.log.Warn("link is not relayed", "link", d.String(), "reason", r.Reason, "why", r.Why, "remedy", r.Remedy)
+		s.log.Warn("cannot relay a broken replication link through a third node", "link", d.String(), "reason", r.Reason, "why", r.Why, "remedy", r.Remedy)
 		s.reporter.publish(executor.Refused(s.node, now, p, r))
 	}
 }

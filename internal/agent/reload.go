@@ -18,7 +18,7 @@ func (a *Agent) reload(ctx context.Context, o Options, next *config.Config) (*Ag
 	before := o
 	before.Config, o.Config = a.working.Load().cfg, next
 	if err := reloadable(before.Config, o); err != nil {
-		a.log.Error("the configuration is not reloaded", "error", err)
+		a.log.Error("cannot reload the configuration; the old one stays in effect", "error", err)
 		return a, nil
 	}
 	if reflect.DeepEqual(before.Config, next) {
@@ -39,7 +39,7 @@ func (a *Agent) reload(ctx context.Context, o Options, next *config.Config) (*Ag
 		a.log.Info("the configuration was reloaded", "nodes", next.Names(), "mode", next.Mode, "all_parts", whole)
 		return fresh, nil
 	}
-	a.log.Error("the configuration is not reloaded", "error", err)
+	a.log.Error("cannot reload the configuration; the old one stays in effect", "error", err)
 	fresh, err = start(ctx, before)
 	if err != nil {
 		return nil, errors.Join(err, a.close(a.log))
@@ -72,9 +72,9 @@ func onlyWorkDiffers(c config.Config, next *config.Config) bool {
 func reloadable(now *config.Config, o Options) error {
 	switch {
 	case o.Config.Cluster != now.Cluster:
-		return fmt.Errorf("the file is that of cluster %s, and this agent's data is that of %s", o.Config.Cluster, now.Cluster)
+		return fmt.Errorf("the configuration file is for cluster %s, but this agent's data directory belongs to cluster %s", o.Config.Cluster, now.Cluster)
 	case len(o.Config.Nodes) == 1:
-		return errors.New("the file has only one node, which needs no agent")
+		return errors.New("the configuration file lists only one node, and a single node needs no agent")
 	}
 	if _, err := ownEntry(o); err != nil {
 		return err

@@ -47,7 +47,7 @@ func (s *savedRepairs) Repairs(_ context.Context, id string) api.Repairs {
 func (s *savedRepairs) pruneRepairs(ctx context.Context) {
 	for next := true; next; next = postgres.Pause(ctx, time.Hour) == nil {
 		if err := s.repairs.Store().Prune(); err != nil {
-			s.log.Warn("cannot remove old repairs", "error", err)
+			s.log.Warn("cannot remove the saved rows of old repairs", "error", err)
 		}
 	}
 }

@@ -102,7 +102,7 @@ func (a *Agent) openRole(context.Context, Options) error {
 	path, d := a.dir.file("primary.json"), a.cfg.Detection
 	var saved election.Memory
 	if err := readJSON(path, &saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		a.log.Warn("the last vote for the primary cannot be read: this agent goes on without it", "error", err)
+		a.log.Warn("cannot read this agent's last vote in the election of the primary; continuing without it", "error", err)
 		saved = election.Memory{}
 	}
 	r := &roleDriver{
@@ -223,7 +223,7 @@ func (r *roleDriver) policy(current *config.Config) role.Policy {
 func (r *roleDriver) publish(answer role.Answer) {
 	was := r.answer.Swap(&answer)
 	if was.Fit != answer.Fit {
-		r.log.Info("whether this node can be the primary has changed", "candidate", answer.Fit, "why", answer.NotWritable)
+		r.log.Info("this node's eligibility to be the primary has changed", "candidate", answer.Fit, "why", answer.NotWritable)
 		r.member.Wake()
 	}
 	for _, reply := range answer.Replies {

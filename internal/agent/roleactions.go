@@ -25,10 +25,10 @@ func (r *roleDriver) dispatch(ctx context.Context, a role.Action) {
 		r.member.Do(func(e *election.Election) { e.Serve(a.Win, a.Term.Number) })
 	case role.Withdraw:
 		r.member.Do(func(e *election.Election) { e.Withdraw(a.Win, a.Text) })
-		r.log.Info("this node holds the role of the primary, but does not serve", "why", a.Text)
+		r.log.Info("this node is elected primary, but does not accept writes", "why", a.Text)
 	case role.Yield:
 		r.member.Do(func(e *election.Election) { e.Yield(a.Node, time.Now()) })
-		r.log.Info("the role of the primary is handed over", "to", a.Node)
+		r.log.Info("handing the primary role over to another node", "to", a.Node)
 	case role.ForgetPredecessors:
 		r.member.Do(func(e *election.Election) { e.ForgetPredecessors(a.Win) })
 	case role.Announce:
@@ -123,7 +123,7 @@ func (r *roleDriver) onServer(ctx context.Context, a role.Action, res *role.Resu
 		err = access.ResetStandbyNames(ctx, own.Server, settings.Reload)
 	case role.FreeSenders:
 		err = own.FreeSenders(ctx, func(ended []int) {
-			r.log.Warn("a commit was waiting for confirmation with a lock that replication needs, and waits no longer", "ended_sessions", ended)
+			r.log.Warn("terminated sessions that waited for synchronous replication while holding a lock that the walsender needs", "ended_sessions", ended)
 		})
 	case role.SetFlushing:
 		err = parallel.Each(a.Links, func(_ int, l primary.Link) error {
@@ -141,7 +141,7 @@ func (r *roleDriver) onServer(ctx context.Context, a role.Action, res *role.Resu
 func (r *roleDriver) setWritable(ctx context.Context, win uint64) error {
 	ended, err := r.switches[r.node].Writable(ctx, func() bool { return r.member.View().Win == win })
 	if len(ended) > 0 {
-		r.log.Info("sessions that would have stayed read-only are ended, unless they are a superuser's", "pids", ended)
+		r.log.Info("terminating sessions that would have stayed read-only, except those of superusers", "pids", ended)
 	}
 	return err
 }
@@ -153,7 +153,7 @@ func (r *roleDriver) endSessions(ctx context.Context, node string) error {
 	if err != nil || len(spared) == 0 {
 		return err
 	}
-	r.log.Warn("sessions on the old primary cannot be ended, and may go on writing there: they are a superuser's, or Healer's role lacks pg_signal_backend",
+	r.log.Warn("cannot terminate sessions on the old primary, so they may keep writing there: they belong to a superuser, or Healer's role lacks pg_signal_backend",
 		"node", node, "pids", spared)
 	var began time.Time
 	for writing := true; writing; {
@@ -167,7 +167,7 @@ func (r *roleDriver) endSessions(ctx context.Context, node string) error {
 func (r *roleDriver) endMigrations(ctx context.Context) error {
 	pids, err := access.EndWaitingMigrations(ctx, r.servers[r.node])
 	if len(pids) > 0 {
-		r.log.Warn("sessions are ended whose migration no other node can confirm: it is committed here, and is carried next", "pids", pids)
+		r.log.Warn("terminated sessions that waited for other nodes to confirm a migration; the migration is committed on this node and will be replicated next", "pids", pids)
 	}
 	return err
 }
@@ -183,7 +183,7 @@ func (r *roleDriver) setStandbyNames(ctx context.Context, names string, stranger
 	if err := access.SetStandbyNames(ctx, s, names, r.switches[r.node].Reload); err != nil {
 		return err
 	}
-	r.log.Info("the nodes that commits wait for have changed", "synchronous_standby_names", names)
+	r.log.Info("changed the nodes that commits wait for (synchronous_standby_names)", "synchronous_standby_names", names)
 	r.passes.soon()
 	return nil
 }

@@ -59,9 +59,10 @@ func (r *roleDriver) status() *api.Primary {
 func (r *roleDriver) Switchover(ctx context.Context, req api.SwitchoverRequest) (api.Switched, error) {
 	switch _, known := r.cfg.Node(req.Node); {
 	case req.Node != "" && !known:
-		return api.Switched{}, commandFault("node_unknown", "name one of "+strings.Join(r.cfg.Names(), ", "), "node %q is not in the file of cluster %s", req.Node, r.cfg.Cluster)
+		return api.Switched{}, commandFault("node_unknown", "name one of "+strings.Join(r.cfg.Names(), ", "),
+			"node %q is not in the configuration file of cluster %s", req.Node, r.cfg.Cluster)
 	case req.Force && req.Node == "":
-		return api.Switched{}, commandFault("bad_request", "name the node that is to be the primary", "`force` needs a node")
+		return api.Switched{}, commandFault("bad_request", "name the node that should become the primary", "`force` needs a node")
 	case !req.DryRun:
 		r.log.Info("switchover is requested", "to", req.Node, "force", req.Force, "by", req.By, "reason", req.Reason)
 	}
@@ -104,7 +105,7 @@ func (r *roleDriver) schemaReplicated(ctx context.Context, node string, waiting 
 func (r *roleDriver) finishSchemaChange(ctx context.Context) {
 	v := r.member.View()
 	if v.Win != 0 && len(v.Fit) > 1 && !r.schemaReplicated(context.WithoutCancel(ctx), r.node, schedule.Shutdown) {
-		r.log.Warn("this agent stops although a schema change of the primary has not reached all nodes")
+		r.log.Warn("this agent is stopping although a schema change made on the primary has not reached all nodes")
 	}
 }
 

@@ -26,7 +26,7 @@ func (r *roleDriver) onStores(ctx context.Context, a role.Action) error {
 	case role.RemoveStores:
 		return r.stores.Remove(ctx)
 	default:
-		return fmt.Errorf("the agent has no action to %s", a.Kind)
+		return fmt.Errorf("internal error: the agent does not know how to %s", a.Kind)
 	}
 }
 
@@ -38,10 +38,11 @@ func (r *roleDriver) applyStored(ctx context.Context, sub topology.Subscription)
 	repair := r.jobs().saved.repairs.Begin(repairs.Purpose{Work: permit.Work(planner.Recovery), Node: sub.Provider})
 	done, err := r.stores.Apply(ctx, sub, repair.Target(own, sub.Provider, sub, conflict.ApplyRemote))
 	if len(done.Ended) > 0 {
-		r.log.Warn("sessions are terminated, because their locks held up the takeover", "pids", done.Ended)
+		r.log.Warn("terminated sessions whose locks blocked the failover", "pids", done.Ended)
 	}
 	if done.Transactions > 0 {
-		r.log.Info("stored commits are applied", "of", sub.Provider, "transactions", done.Transactions, "took", time.Since(began))
+		r.log.Info("applied the commits of the old primary that this agent had stored on disk",
+			"of", sub.Provider, "transactions", done.Transactions, "took", time.Since(began))
 	}
 	return err
 }

@@ -96,7 +96,7 @@ func pairsOf(providers, subscribers []string) (pairs []engine.Pair) {
 func (r *roleDriver) takeSequences(ctx context.Context, live, lost []string) error {
 	got, err := r.sequences.TakeOver(ctx, live, lost)
 	if len(got.Failed) > 0 {
-		r.log.Warn("sequences may give numbers of the previous primary again", "sequences", got.Failed, "notes", got.Notes)
+		r.log.Warn("cannot advance some sequences, so they may repeat values that the previous primary generated", "sequences", got.Failed, "notes", got.Notes)
 	}
 	return err
 }
@@ -129,7 +129,7 @@ func (r *roleDriver) mark(ctx context.Context, marks []primary.Mark, holds []pri
 			limited, cancel := context.WithTimeout(ctx, holdWithin)
 			defer cancel()
 			_, err := r.engine.TakeOver(limited, l.Node, l.Subscription, term.Held)
-			r.log.Info("a node that is behind the previous primary gets nothing of this one until it has caught up", "node", l.Node, "error", err)
+			r.log.Info("pausing replication from this new primary to a node until that node has caught up with the previous primary", "node", l.Node, "error", err)
 		})
 	}
 	errs := parallel.Errors(marks, func(_ int, m primary.Mark) error {
@@ -140,7 +140,7 @@ func (r *roleDriver) mark(ctx context.Context, marks []primary.Mark, holds []pri
 	for i, err := range errs {
 		if err != nil {
 			failed = append(failed, marks[i].On)
-			r.log.Warn("cannot write a mark about the primary", "node", marks[i].On, "error", err)
+			r.log.Warn("cannot record the change of primary on a server", "node", marks[i].On, "error", err)
 		}
 	}
 	return failed

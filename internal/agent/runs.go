@@ -26,7 +26,7 @@ const (
 
 // errSuspended interrupts a readmission. Unlike a recovery it is not left to finish, because it may take hours and can safely
 // start over.
-var errSuspended = errors.New("an operator has paused healing, or begun a maintenance")
+var errSuspended = errors.New("an operator has paused Healer or started a maintenance")
 
 // runForNode carries out the plan for a lost or returned node.
 func (s *scheduler) runForNode(ctx context.Context, obs topology.Observation, c planner.Case) {
@@ -64,14 +64,14 @@ func (s *scheduler) readmit(ctx context.Context, obs topology.Observation, r *pl
 	defer end()
 	out := s.execute(allowed, job)
 	if out.State == executor.Yielded {
-		s.log.Info("the readmission does not go on here", "node", p.Node, "error", out.Err)
+		s.log.Info("this agent has stopped readmitting the node", "node", p.Node, "error", out.Err)
 	}
 	switch {
 	case out.State != executor.Rejoined:
 	case p.Kind == planner.Rebuild:
-		s.log.Warn("the node is rebuilt", "node", p.Node, "rows", out.Member.RowsCopied, "notes", out.Member.Notes)
+		s.log.Warn("node was rebuilt with a copy of another node's data", "node", p.Node, "rows", out.Member.RowsCopied, "notes", out.Member.Notes)
 	default:
-		s.log.Warn("the node is taken back", "node", p.Node, "report", out.Member.Reconciled.Text(p.Node))
+		s.log.Warn("node was readmitted, and its rows were reconciled with those of the other nodes", "node", p.Node, "report", out.Member.Reconciled.Text(p.Node))
 	}
 	return out.Outcome
 }

@@ -23,7 +23,7 @@ func newSchemaWatcher(o *observer, path string) *drift.Watcher {
 	var sight drift.Baseline
 	if err := readJSON(path, &sight); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		sight = drift.Baseline{}
-		o.log.Warn("present differences of the schemas count as old ones", "error", err)
+		o.log.Warn("cannot read the list of known schema differences, so those that exist now are treated as old and only healer doctor reports them", "error", err)
 	}
 	every := schemasReported
 	if o.cfg.Schema.Heal == config.HealSchema {
@@ -35,7 +35,7 @@ func newSchemaWatcher(o *observer, path string) *drift.Watcher {
 		End:         func(node string) topology.LSN { return o.memory.ends.of(node).Flushed },
 		Store: func(s drift.Baseline) {
 			if err := writeJSON(path, s); err != nil {
-				o.log.Warn("the old differences of the schemas are not stored", "error", err)
+				o.log.Warn("cannot save the list of known schema differences", "error", err)
 			}
 		},
 	})

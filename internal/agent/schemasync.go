@@ -66,7 +66,7 @@ func newSchemaSync(s *scheduler, schemas *drift.Watcher, finder linkheal.Finder,
 	var err error
 	d.agreed, err = agreed.Open(d.file)
 	if err != nil {
-		s.log.Warn("the agreed schema is forgotten: what differs now is not carried", "error", err)
+		s.log.Warn("cannot read the last schema that the nodes had in common, so schema differences that exist now are not fixed automatically", "error", err)
 	}
 	return d
 }
@@ -169,7 +169,7 @@ func (d *schemaSync) learn(ctx context.Context, w planner.World) bool {
 	if news {
 		d.agreed.Learn(now)
 		if err := d.agreed.Save(d.file); err != nil {
-			d.log.Warn("cannot save the agreed schema", "error", err)
+			d.log.Warn("cannot save the last schema that the nodes had in common", "error", err)
 		}
 		d.question = agreed.Question{Now: now, Sound: sound, Primary: d.onlyAuthor()}
 		d.decision, d.filtered = d.agreed.Decide(d.question), nil
@@ -235,7 +235,7 @@ func (d *schemaSync) check(ctx context.Context, node string, schema *catalog.Sna
 	defer cancel()
 	r, err := d.agreed.Check(ctx, d.servers[node], schema)
 	if err != nil {
-		d.log.Debug("a schema is not used yet", "node", node, "error", err)
+		d.log.Debug("cannot check a node's schema yet", "node", node, "error", err)
 	}
 	return r, err
 }

@@ -83,7 +83,7 @@ func checkDisk(agent, dir string) topology.Finding {
 	}
 	return topology.Finding{
 		Code: "agent_disk", Detail: fmt.Sprintf("the agent of %s cannot write to %s: %v", agent, dir, err),
-		Remedy: "make room on that disk, or make it writable; the agent needs no restart",
+		Remedy: "free space on that disk, or make the directory writable; the agent does not need a restart",
 	}
 }
 
@@ -103,9 +103,10 @@ func checkLogin(ctx context.Context, agent string, s *postgres.Server) topology.
 		return topology.Finding{}
 	}
 	return topology.Finding{
-		Code:   "agent_login",
-		Detail: fmt.Sprintf("the agent of %s cannot log in to %s anew, which a recovery needs: %s", agent, s.Name(), strings.Join(strings.Fields(f.Err.Error()), " ")),
+		Code: "agent_login",
+		Detail: fmt.Sprintf("the agent of %s cannot open a new connection to %s, which it would need for a recovery: %s",
+			agent, s.Name(), strings.Join(strings.Fields(f.Err.Error()), " ")),
 		Remedy: "correct the password file or certificates on the agent's host, or the role and pg_hba.conf on " + s.Name() +
-			"; only a change of the dsn itself needs a restart of the agent",
+			"; restart the agent only if you change the dsn itself",
 	}
 }

@@ -33,7 +33,7 @@ func (a *Agent) yieldToShutdown(ctx context.Context, n config.Node, p detector.P
 		defer close(done)
 		for postgres.Pause(ctx, shutdownEvery) == nil {
 			if y.answers.Load() && y.check(ctx, watch) {
-				a.log.Debug("the server is stopping or starting, so Healer keeps no session there", "node", n.Name)
+				a.log.Debug("the server is stopping or starting, so Healer keeps no connection to it", "node", n.Name)
 			}
 		}
 	}()

@@ -32,18 +32,20 @@ func (g *slotGuard) do(ctx context.Context, w planner.World, c planner.Chores) {
 	own, _ := w.Observation.Node(g.node)
 	for _, r := range c.GiveUp {
 		if err := g.giveUp(ctx, own, r, w.Orders.Policy); err != nil {
-			g.log.Warn("cannot release a slot: tried again at the next pass", "slot", r.Slot.Name, "error", err)
+			g.log.Warn("cannot drop a replication slot that retains too much WAL; will retry", "slot", r.Slot.Name, "error", err)
 		}
 	}
 }
 
 func (g *slotGuard) warn(near []planner.SlotRelease) {
-	const remedy = "bring it back, or make room on the disk. At the limit agents give up its slots if they may, and it has to be readmitted: docs/nodes.md#a-long-absence"
+	const remedy = "bring the failed node back, or free disk space. At the limit, " +
+		"agents drop its replication slots if the configuration allows that, and the node then has to be readmitted: " +
+		"docs/nodes.md#a-long-absence"
 	var slots, nodes []string
 	for _, r := range near {
 		slots, nodes = append(slots, r.Slot.Name), append(nodes, r.Slot.To)
 		if !slices.Contains(g.warned, r.Slot.Name) {
-			g.log.Warn("slot is at risk: "+r.Why, "slot", r.Slot.Name, "for", r.Slot.To, "remedy", remedy)
+			g.log.Warn("replication slot is approaching the WAL limit: "+r.Why, "slot", r.Slot.Name, "for", r.Slot.To, "remedy", remedy)
 			g.report(events.SlotAtRisk, r, remedy)
 		}
 	}
@@ -52,7 +54,7 @@ func (g *slotGuard) warn(near []planner.SlotRelease) {
 	if len(slots) > 0 {
 		f = topology.Finding{
 			Code: "wal_near_limit", Remedy: remedy,
-			Detail: fmt.Sprintf("the WAL that %s keeps for %s has reached half of its limit", g.node, strings.Join(nodes, " and ")),
+			Detail: fmt.Sprintf("the WAL that %s retains for %s has reached half of the limit", g.node, strings.Join(nodes, " and ")),
 		}
 	}
 	g.checks.set("wal", f)
@@ -60,20 +62,20 @@ func (g *slotGuard) warn(near []planner.SlotRelease) {
 
 // giveUp drops a slot of this node and reports it.
 func (g *slotGuard) giveUp(ctx context.Context, own topology.NodeState, r planner.SlotRelease, pol planner.Policy) error {
-	drop, remedy := g.engine.DropSlot, "nothing now: a new one is made when "+r.Slot.To+" is back"
+	drop, remedy := g.engine.DropSlot, "no action needed: the slot is recreated when "+r.Slot.To+" is back"
 	switch {
 	case r.Slot.Kind == topology.SlotMesh && pol.Readmit:
-		drop, remedy = g.engine.DropMeshSlot, "nothing now: agents readmit "+r.Slot.To+" when it is back"
+		drop, remedy = g.engine.DropMeshSlot, "no action needed: agents readmit "+r.Slot.To+" when it is back"
 	case r.Slot.Kind == topology.SlotMesh:
 		drop, remedy = g.engine.DropMeshSlot, planner.Reunite(topology.NodeState{Name: r.Slot.To, Engine: own.Engine})
 	case !g.cfg.Slots.ReleaseMeshSlots:
-		remedy += ". Its own slot of the mesh still holds back WAL: slots.release_mesh_slots in the cluster file gives that back, " +
-			"and so does dropping the node: healer node drop " + r.Slot.To + " --dry-run"
+		remedy += ". The slot of that node's subscription still retains WAL: to free it, " +
+			"set slots.release_mesh_slots in the configuration file, or drop the node: healer node drop " + r.Slot.To + " --dry-run"
 	}
 	if err := drop(ctx, g.node, r.Slot.Name); err != nil {
 		return err
 	}
-	g.log.Error("slot released: "+r.Why, "slot", r.Slot.Name, "for", r.Slot.To, "remedy", remedy)
+	g.log.Error("dropped a replication slot: "+r.Why, "slot", r.Slot.Name, "for", r.Slot.To, "remedy", remedy)
 	g.report(events.SlotReleased, r, remedy)
 	return nil
 }

@@ -14,7 +14,7 @@ func (l *localNode) followStandbys(ctx context.Context) {
 	n, _ := l.cfg.Node(l.node)
 	members, err := postgres.OpenMembers(l.node, n.DSN)
 	if err != nil {
-		l.log.Warn("no slots are held on the standbys", "error", err)
+		l.log.Warn("cannot maintain replication slots on the node's standbys", "error", err)
 	}
 	own := l.servers[l.node]
 	var slots []string

@@ -34,7 +34,7 @@ func (c *controller) Steer(_ context.Context, verb api.Verb, r api.SteerRequest)
 		api.WaiveQuorum: c.waiveQuorum, api.RequireQuorum: c.requireQuorum,
 	}[verb]
 	if !ok {
-		return control.Entry{}, "", commandFault("verb_unknown", "see `healer help`", "%q is not a command of an agent", verb)
+		return control.Entry{}, "", commandFault("verb_unknown", "see `healer help`", "the agent does not know the command %q", verb)
 	}
 	now := time.Now()
 	out, err := do(r, now)
@@ -51,7 +51,7 @@ func (c *controller) Steer(_ context.Context, verb api.Verb, r api.SteerRequest)
 		}
 		last, err = c.control.Set(e, now)
 		if err != nil {
-			return control.Entry{}, "", commandFault("not_saved", "correct the request, or see that the agent can write to its data directory", "%w", err)
+			return control.Entry{}, "", commandFault("not_saved", "correct the request, or check that the agent can write to its data directory", "%w", err)
 		}
 	}
 	return last, out.answer, nil
@@ -63,16 +63,16 @@ func (c *controller) pause(r api.SteerRequest, now time.Time) (commandResult, er
 		return commandResult{}, err
 	}
 	if length != 0 && (length < time.Second || length > maxPause) {
-		return commandResult{}, commandFault("bad_request", fmt.Sprintf("give it between 1s and %s, or leave it out to pause until it is resumed", maxPause),
-			"`for`: a pause of %s is too short or too long", length)
+		return commandResult{}, commandFault("bad_request", fmt.Sprintf("give a duration between 1s and %s, or omit `for` to pause until healer resume", maxPause),
+			"`for`: pause duration %s is out of range", length)
 	}
 	e := control.Entry{Kind: control.Pause, Subject: r.Node}
-	until := "it is resumed"
+	until := "you run healer resume"
 	if length > 0 {
 		e.Until = now.Add(length).UTC()
 		until = e.Until.Format(time.RFC3339)
 	}
-	return commandResult{[]control.Entry{e}, fmt.Sprintf("no recovery%s begins until %s; one that is under way finishes", of(r.Node), until)}, nil
+	return commandResult{[]control.Entry{e}, fmt.Sprintf("no recovery%s will start until %s; one that is already running will finish", of(r.Node), until)}, nil
 }
 
 func (c *controller) resume(r api.SteerRequest, now time.Time) (commandResult, error) {
@@ -80,7 +80,7 @@ func (c *controller) resume(r api.SteerRequest, now time.Time) (commandResult, e
 		return commandResult{}, err
 	}
 	if _, on := c.control.Get(control.Pause, r.Node, now); !on {
-		hint := "`healer status` shows what is in force"
+		hint := "`healer status` shows what is paused"
 		for _, e := range c.control.Active(now) {
 			if e.Kind == control.Pause {
 				hint = "the whole cluster is paused: run healer resume"
@@ -91,7 +91,7 @@ func (c *controller) resume(r api.SteerRequest, now time.Time) (commandResult, e
 		}
 		return commandResult{}, commandFault("not_paused", hint, "healing%s is not paused", of(r.Node))
 	}
-	return commandResult{[]control.Entry{{Kind: control.Pause, Subject: r.Node, Ended: true}}, "recoveries" + of(r.Node) + " begin again"}, nil
+	return commandResult{[]control.Entry{{Kind: control.Pause, Subject: r.Node, Ended: true}}, "recoveries" + of(r.Node) + " can start again"}, nil
 }
 
 func (c *controller) approve(r api.SteerRequest, now time.Time) (commandResult, error) {
@@ -99,7 +99,7 @@ func (c *controller) approve(r api.SteerRequest, now time.Time) (commandResult, 
 		return c.approveRepair(r, now)
 	}
 	if mode := c.orders.policy().Mode; mode != planner.ModeAdvise {
-		return commandResult{}, commandFault("mode_"+string(mode), "approvals are for mode: advise", "in mode %s no plan waits for an approval", mode)
+		return commandResult{}, commandFault("mode_"+string(mode), "approvals are needed only with mode: advise", "there is nothing to approve in mode %s", mode)
 	}
 	p, refusal, ok := c.planned(r.Recovery)
 	switch {
@@ -110,8 +110,8 @@ func (c *controller) approve(r api.SteerRequest, now time.Time) (commandResult, 
 	case p.Empty():
 		return commandResult{}, commandFault("nothing_to_do", "see `healer status`", "the %s of %s has nothing to do", p.Kind, p.Node)
 	case r.Plan != "" && r.Plan != p.Shape():
-		return commandResult{}, commandFault("plan_changed", fmt.Sprintf("approve it as it is now: healer recovery approve %s --plan %s", p.ID, p.Shape()),
-			"the plan has changed since: %s", p.Summary())
+		return commandResult{}, commandFault("plan_changed", fmt.Sprintf("to approve the current plan: healer recovery approve %s --plan %s", p.ID, p.Shape()),
+			"the plan has changed since you saw it, and is now: %s", p.Summary())
 	}
 	return commandResult{[]control.Entry{{
 		Kind: control.Approval, Subject: control.Plan{Node: p.Node, ID: p.ID, Shape: p.Shape()}.Subject(), Until: now.Add(orderLimit).UTC(),
@@ -123,35 +123,36 @@ func (c *controller) cancel(r api.SteerRequest, _ time.Time) (commandResult, err
 	if past := c.lastRun(r.Recovery); past != nil {
 		node, kind = past.Node, past.Kind
 		if past.State == api.RecoveryRunning {
-			answer = fmt.Sprintf("the run by the agent of %s stops", past.Agent)
+			answer = fmt.Sprintf("the agent of %s is stopping its run", past.Agent)
 		}
 		if byCommand := c.known(past.Agent) != nil; byCommand && past.State == api.RecoveryInterrupted && past.Kind != string(planner.Recovery) {
-			answer = "the command stops if it still runs"
+			answer = "the command will stop if it is still running"
 		}
 		if past.State == api.RecoveryVerified {
-			return commandResult{}, commandFault("recovery_over", "see `healer recovery show "+r.Recovery+"`", "the %s of %s is over: it is verified", past.Kind, past.Node)
+			return commandResult{}, commandFault("recovery_over", "see `healer recovery show "+r.Recovery+"`", "the %s of %s has already finished and is verified",
+				past.Kind, past.Node)
 		}
 	}
 	if p, _, ok := c.planned(r.Recovery); ok {
 		node, kind = p.Node, string(p.Kind)
 	}
 	if kind == string(planner.Link) {
-		return commandResult{}, commandFault("bad_request", "`healer pause` keeps the next one from beginning",
-			"the healing of a link cannot be cancelled: its subscription would stay disabled")
+		return commandResult{}, commandFault("bad_request", "`healer pause` prevents the next one from starting",
+			"the repair of a replication link cannot be cancelled: its subscription would stay disabled")
 	}
 	if kind == string(planner.Schema) {
-		return commandResult{}, commandFault("bad_request", "`healer pause` keeps the next one from beginning",
+		return commandResult{}, commandFault("bad_request", "`healer pause` prevents the next one from starting",
 			"a schema change cannot be cancelled: the nodes would be left with different schemas")
 	}
 	if node == "" {
 		return commandResult{}, unknownRecovery(r.Recovery)
 	}
 	if answer == "" {
-		answer = "no run is under way"
+		answer = "nothing is running now"
 	}
 	return commandResult{
 		[]control.Entry{{Kind: control.Cancellation, Subject: control.Plan{Node: node, ID: r.Recovery}.Subject()}},
-		fmt.Sprintf("%s; none begins until `healer recovery ack --failed %s`, or until %s takes part again", answer, node, node),
+		fmt.Sprintf("%s; no new run will start until you run `healer recovery ack --failed %s`, or until %s has rejoined", answer, node, node),
 	}, nil
 }
 
@@ -159,7 +160,7 @@ func (c *controller) acknowledge(r api.SteerRequest, now time.Time) (commandResu
 	plan := control.Plan{Node: r.Node, ID: r.Recovery}
 	switch {
 	case (r.Node == "") == (r.Recovery == ""):
-		return commandResult{}, commandFault("bad_request", "give the recovery's id, or the node that was lost", "name one of `recovery` and `node`")
+		return commandResult{}, commandFault("bad_request", "give the ID of the recovery, or the name of the failed node", "give exactly one of `recovery` and `node`")
 	case r.Node != "":
 		if err := c.known(r.Node); err != nil {
 			return commandResult{}, err
@@ -181,12 +182,12 @@ func (c *controller) acknowledge(r api.SteerRequest, now time.Time) (commandResu
 		out.entries = append(out.entries, control.Entry{Kind: e.Kind, Subject: e.Subject, Ended: true})
 	}
 	if plan.ID == "" {
-		return commandResult{}, commandFault("nothing_to_acknowledge", "see `healer status`", "no recovery of %s has failed or was cancelled", plan.Node)
+		return commandResult{}, commandFault("nothing_to_acknowledge", "see `healer status`", "there is no failed or cancelled recovery of %s", plan.Node)
 	}
 	out.entries = append(out.entries, control.Entry{
 		Kind: control.Acknowledgement, Subject: plan.Subject(), Until: now.Add(orderLimit).UTC(),
 	})
-	out.answer = fmt.Sprintf("the recovery of %s is tried again at once", plan.Node)
+	out.answer = fmt.Sprintf("the recovery of %s will be retried now", plan.Node)
 	return out, nil
 }
 
@@ -240,7 +241,7 @@ func (c *controller) known(node string) error {
 		return nil
 	}
 	return commandFault("node_unknown", "name one of "+strings.Join(c.cfg.Names(), ", "),
-		"node %q is not in the file of cluster %s", node, c.cfg.Cluster)
+		"node %q is not in the configuration file of cluster %s", node, c.cfg.Cluster)
 }
 
 func of(node string) string {
@@ -259,7 +260,7 @@ func unknownRecovery(id string) error {
 
 func (c *controller) approveRepair(r api.SteerRequest, now time.Time) (commandResult, error) {
 	if r.Recovery != "" {
-		return commandResult{}, commandFault("bad_request", "leave one of the two out", "`repair` and `recovery` do not go together")
+		return commandResult{}, commandFault("bad_request", "give only one of them", "`repair` and `recovery` cannot be used together")
 	}
 	e, err := c.repairs.Approval(r.Repair, now)
 	return commandResult{[]control.Entry{e}, repairs.Approved}, err

@@ -63,7 +63,7 @@ func (f *failures) note(log *slog.Logger, node string, err error) []topology.Fin
 		*f = failures{}
 	case f.first == nil:
 		*f = failures{first: err, since: time.Now()}
-		log.Warn("cannot compare or copy the roles", "node", node, "error", err)
+		log.Warn("cannot compare or copy database roles between the nodes", "node", node, "error", err)
 	case time.Since(f.since) >= rolesPatience:
 		return []topology.Finding{roles.Failure(node, f.first)}
 	}
@@ -95,7 +95,7 @@ func (s *successors) run(ctx context.Context, name string, check func(context.Co
 		found, err := check(limited, obs)
 		cancel()
 		if err != nil {
-			s.log.Debug("the primary cannot be read", "for", name, "error", err)
+			s.log.Debug("cannot query the primary", "for", name, "error", err)
 			continue
 		}
 		report(found)
@@ -206,6 +206,6 @@ func (s *successors) inherit(ctx context.Context, live []string) {
 	heir, err := s.roles.TakeOver(ctx, s.node, last, peers)
 	s.heir.Store(heir)
 	if err != nil {
-		s.log.Warn("this node may begin to serve without the last changes of roles, and takes them when it can", "error", err)
+		s.log.Warn("cannot copy the latest changes to database roles before this node becomes the primary; will copy them later", "error", err)
 	}
 }

@@ -20,7 +20,7 @@ func supervised(ctx context.Context, log *slog.Logger, alive func()) {
 	defer notifyManager(log, daemon.SdNotifyStopping)
 	within, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		log.Warn("the service manager's watchdog is not answered: WATCHDOG_USEC cannot be read", "error", err)
+		log.Warn("cannot notify the service manager's watchdog: WATCHDOG_USEC is invalid", "error", err)
 	}
 	if !notified || within <= 0 {
 		<-ctx.Done()

@@ -29,7 +29,8 @@ func (l *localNode) keepUpgradable(ctx context.Context) {
 		}
 		cancel()
 		if err != nil && !failed && ctx.Err() == nil {
-			l.log.Warn("cannot change the slots for the maintenance; those that are gone are made again", "node", l.node, "error", err)
+			l.log.Warn("cannot switch Healer's replication slots between temporary and persistent for the maintenance; missing slots will be recreated",
+				"node", l.node, "error", err)
 		}
 		failed = err != nil
 		select {
@@ -46,7 +47,7 @@ func (l *localNode) makeTemporary(ctx context.Context) error {
 		if err := l.servers[l.node].MakeTemporary(ctx, name); err != nil {
 			return err
 		}
-		l.log.Info("slot is temporary until the maintenance ends", "node", l.node, "slot", name)
+		l.log.Info("replication slot is temporary until the maintenance ends, so that it does not block pg_upgrade", "node", l.node, "slot", name)
 	}
 	return err
 }

@@ -72,11 +72,11 @@ func (c *comparer) open(o *observer, acts func() bool) {
 func openStateFile[T any](c *comparer, name string, saved *T) func(T) {
 	path := c.dir.file(name)
 	if err := readJSON(path, saved); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		c.log.Warn("rows are compared as if the agent were new", "error", err)
+		c.log.Warn("cannot read the saved progress of the row comparison; starting without it", "error", err)
 	}
 	return func(now T) {
 		if err := writeJSON(path, now); err != nil {
-			c.log.Warn("cannot save which rows were compared", "error", err)
+			c.log.Warn("cannot save the progress of the row comparison", "error", err)
 		}
 	}
 }
@@ -207,7 +207,7 @@ func (c *comparer) retryRepairs() {
 // tableEqual removes the held repairs and the repair approvals of a table in which no row differs any more.
 func (c *comparer) tableEqual(table topology.TableName, whole bool) {
 	if err := c.repairs.TableEqual(table, whole); err != nil {
-		c.log.Warn("cannot end the hold of a repair", "table", table, "error", err)
+		c.log.Warn("cannot clear a repair that is on hold and no longer needed", "table", table, "error", err)
 	}
 }
 

@@ -87,7 +87,7 @@ func (s walSettings) read(of topology.Identity, own topology.NodeState) *walRead
 	if !of.Known() {
 		return nil
 	}
-	free, err := disk.Space{}, errors.New("its role may not read data_directory, which takes pg_read_all_settings")
+	free, err := disk.Space{}, errors.New("Healer's role needs pg_read_all_settings to read data_directory")
 	if s.Directory != "" {
 		free, err = disk.FreeForWAL(s.Directory, of.SystemID)
 	}
@@ -112,13 +112,13 @@ func (s walSettings) judge(space disk.Space, own topology.NodeState) *walReading
 		return r
 	}
 	f := topology.Finding{
-		Code: "disk_filling", Detail: fmt.Sprintf("the disk with pg_wal of %s has only %d MiB left", own.Name, space.Free>>20),
-		Remedy: "make room on it: PostgreSQL stops when it is full",
+		Code: "disk_filling", Detail: fmt.Sprintf("the disk that holds pg_wal on %s has only %d MiB free", own.Name, space.Free>>20),
+		Remedy: "free space on that disk: PostgreSQL stops when it is full",
 	}
 	if most.RetainedBytes > s.MaxWAL {
 		f.Detail += fmt.Sprintf(", and slot %s retains %d MiB", most.Name, most.RetainedBytes>>20)
 		if s.Oldest != "" {
-			f.Remedy = "end the open transaction of " + s.Oldest + ", for which every logical slot retains WAL, or " + f.Remedy
+			f.Remedy = "end the open transaction of " + s.Oldest + ", which makes every logical slot retain WAL, or " + f.Remedy
 		}
 	}
 	r.filling = []topology.Finding{f}

@@ -143,19 +143,19 @@ func (o *observer) whetherComparable(obs topology.Observation) (topology.Observa
 	schemaChange := o.yieldsToSchemaChange(schedule.BackgroundCheck) // always asked, so that its timer stays up to date
 	switch {
 	case len(obs.Nodes) == 0 || !w.Readable():
-		return obs, "not all nodes can be read"
+		return obs, "some nodes cannot be queried"
 	case yields(schedule.NodeOutOfMesh, slices.ContainsFunc(obs.Names(), func(node string) bool { return !takesPart(w, node) })),
 		yields(schedule.PendingComparison, o.comparisonPending(w)):
-		return obs, "a node is lost, fenced off or not compared yet"
+		return obs, "a node has failed, has not rejoined yet, or still has to be compared with the others"
 	case schemaChange:
-		return obs, "a schema change is being carried to all nodes"
+		return obs, "a schema change is being replicated to all nodes"
 	}
 	// If the provider of a subscription is unknown, the comparison would leave a node out and wrongly report rows as equal on
 	// all nodes.
 	for _, to := range obs.Nodes {
 		for _, from := range obs.Nodes {
 			if sub, unknown := to.UnknownTo(from.Name); unknown {
-				return obs, "nothing shows yet which node subscription " + sub.Name + " of " + to.Name + " reads from"
+				return obs, "the publisher of subscription " + sub.Name + " on " + to.Name + " is not known yet"
 			}
 		}
 	}

@@ -24,15 +24,15 @@ func agents(f Facts) []Finding {
 	for _, m := range local(f.Config.Members()) {
 		add(m.Name, Finding{
 			Code: "address_local", Severity: Warning,
-			Detail: fmt.Sprintf("the agent's address is %s, where each host reaches only itself", m.Gossip),
-			Remedy: "write an address or a name by which other hosts reach this one",
+			Detail: fmt.Sprintf("the agent's address %s is a local address, which other hosts cannot reach", m.Gossip),
+			Remedy: "in the configuration file, give an address or host name that the other hosts can reach",
 		})
 	}
 	for _, m := range f.Config.Members() {
 		if err := f.Refused[m.Name]; err != nil {
 			add(m.Name, Finding{
-				Code: "agent_access", Severity: Warning, Detail: "the agent runs, but cannot be asked: " + err.Error(),
-				Remedy: "give this host and the agent's the same tokens and CA, and the agent a valid certificate: docs/security.md",
+				Code: "agent_access", Severity: Warning, Detail: "the agent is running, but its API cannot be queried: " + err.Error(),
+				Remedy: "use the same tokens and CA on this host and on the agent's, and give the agent a valid certificate: docs/security.md",
 			})
 			continue
 		}
@@ -53,21 +53,23 @@ func agents(f Facts) []Finding {
 			why = " (" + why + ")"
 		}
 		if own, answers := f.Agents[m.Name]; answers {
-			remedy := fmt.Sprintf("let TCP and UDP through to %s; the agent's log says where it listens: `listen` at %s in the file changes that", m.Gossip, m.Name)
+			remedy := fmt.Sprintf("allow TCP and UDP traffic to %s; the agent's log shows the address it listens on, "+
+				"which you can change with `listen` under %s in the configuration file", m.Gossip, m.Name)
 			if slices.ContainsFunc(own.Gossip.Refused, func(r api.GossipRefusal) bool { return gossipkey.Differs(r.Reason, own.At.Sub(r.Last)) }) {
-				remedy = "the gossip arrives, but is not encrypted with the same key: " + gossipkey.Remedy
+				remedy = "its messages arrive, but are encrypted with a different key: " + gossipkey.Remedy
 			}
 			add(m.Name, Finding{
 				Code: "agent_unheard", Severity: Blocking,
-				Detail: fmt.Sprintf("the agent runs, and %s cannot receive its gossip%s: a loss may go unnoticed", strings.Join(missing, " and "), why),
+				Detail: fmt.Sprintf("the agent is running, but %s cannot receive its gossip messages%s, so a node failure may go unnoticed",
+					strings.Join(missing, " and "), why),
 				Remedy: remedy,
 			})
 			continue
 		}
 		add(m.Name, Finding{
 			Code: "agent_silent", Severity: Warning,
-			Detail: fmt.Sprintf("no agent answers at %s, and %s cannot receive its gossip%s", m.API, strings.Join(missing, " and "), why),
-			Remedy: "start it: systemctl start healer-agent; if it runs, its log says where it listens",
+			Detail: fmt.Sprintf("no agent answers at %s, and %s cannot receive its gossip messages%s", m.API, strings.Join(missing, " and "), why),
+			Remedy: "start the agent: systemctl start healer-agent; if it is running, its log shows the address it listens on",
 		})
 	}
 	return out
@@ -84,8 +86,8 @@ func noAgents(f Facts) []Finding {
 	}
 	return []Finding{{
 		Code: "agents_silent", Severity: Warning,
-		Detail: "no agent answers: unless they run out of this host's reach, nothing is healed, and their slots retain all WAL",
-		Remedy: "on each host: systemctl start healer-agent; to remove the slots for good: healer uninstall --dry-run",
+		Detail: "no agent answers from this host: if they are not running, failures are not repaired, and their replication slots retain WAL indefinitely",
+		Remedy: "on each host: systemctl start healer-agent; to drop the slots permanently: healer uninstall --dry-run",
 	}}
 }
 
@@ -94,8 +96,8 @@ func awaitedOperator(f Facts) []Finding {
 	for _, m := range f.Config.Members() {
 		if s := f.Agents[m.Name]; s.State == api.Critical && len(s.Reasons) > 0 {
 			return []Finding{{
-				Code: "status_critical", Severity: Warning, Detail: "the agent of " + m.Name + " says that the cluster needs you: " + s.Reasons[0],
-				Remedy: "healer status has all reasons, and what to do",
+				Code: "status_critical", Severity: Warning, Detail: "the agent of " + m.Name + " reports that the cluster needs an operator: " + s.Reasons[0],
+				Remedy: "healer status lists all problems and their fixes",
 			}}
 		}
 	}
@@ -155,8 +157,9 @@ func agentFiles(f Facts) (out []Finding) {
 		slices.Sort(known)
 		if len(known) > 0 && !slices.Equal(known, f.Observation.Names()) {
 			out = append(out, Finding{
-				Code: "agent_file", Severity: Warning, Remedy: "copy the current file to its host, then: systemctl reload healer-agent",
-				Detail: fmt.Sprintf("the agent of %s watches %s, but this file has %s", agent, strings.Join(known, ", "), strings.Join(f.Observation.Names(), ", ")),
+				Code: "agent_file", Severity: Warning, Remedy: "copy the current configuration file to the agent's host, then: systemctl reload healer-agent",
+				Detail: fmt.Sprintf("the agent of %s is configured with the nodes %s, but this configuration file lists %s",
+					agent, strings.Join(known, ", "), strings.Join(f.Observation.Names(), ", ")),
 			})
 		}
 	}
@@ -172,5 +175,5 @@ func agentVersions(f Facts) []Finding {
 	if mixed == "" {
 		return nil
 	}
-	return []Finding{{Code: "mixed_versions", Severity: Info, Detail: mixed, Remedy: "upgrade the others too, one after the other: docs/install.md#upgrade"}}
+	return []Finding{{Code: "mixed_versions", Severity: Info, Detail: mixed, Remedy: "upgrade the other agents too, one at a time: docs/install.md#upgrade"}}
 }

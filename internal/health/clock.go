@@ -66,7 +66,7 @@ func clockSkew(limit time.Duration) Check {
 				}
 				worst, out = least, []Finding{{
 					Node: ahead, Code: "clock", Severity: Warning,
-					Detail: fmt.Sprintf("the clock of %s is %s ahead of that of %s: where both change a row, the earlier change may win",
+					Detail: fmt.Sprintf("the clock of %s is %s ahead of the clock of %s: if both nodes change the same row, the earlier change may win",
 						ahead, ((least + most) / 2).Round(limit/10), behind),
 					Remedy: "synchronise the clocks (chronyc tracking)",
 				}}

@@ -36,12 +36,12 @@ func byColumnTables(f Facts, n topology.NodeState) (out []Finding) {
 		switch {
 		case t.OwnFull:
 		case t.Unsent:
-			warn("by_column_unsent", "take "+t.As.String()+" out of conflicts.by_column, and leave its replica identity as it is",
-				"table %s falls under conflicts.by_column, but has a generated column or is published with a column list: "+
+			warn("by_column_unsent", "remove "+t.As.String()+" from conflicts.by_column, and leave its replica identity as it is",
+				"table %s is covered by conflicts.by_column, but has a generated column or is published with a column list: "+
 					"with REPLICA IDENTITY FULL, PostgreSQL would refuse its UPDATEs and DELETEs", t.Name)
 		default:
 			warn("by_column_identity", "ALTER TABLE "+schema.QuoteTable(t.Name)+" REPLICA IDENTITY FULL",
-				"table %s falls under conflicts.by_column, but its WAL has no old rows: the later row wins with all its columns", t.Name)
+				"table %s is covered by conflicts.by_column, but lacks REPLICA IDENTITY FULL: conflicts are not merged by column, and the later row wins as a whole", t.Name)
 		}
 	}
 	return out
@@ -57,9 +57,9 @@ func byColumnInEffect(f Facts) []Finding {
 	case len(c.ByColumn) == 0:
 		return nil
 	case extension >= 0:
-		return unused(f.Observation.Nodes[extension].Engine+" settles conflicts itself, by whole rows", "remove the key")
+		return unused(f.Observation.Nodes[extension].Engine+" resolves conflicts itself, by whole rows", "remove conflicts.by_column from the configuration file")
 	case c.History.Keep == 0:
-		return unused("no history shows which columns were changed", "raise history.keep")
+		return unused("history.keep is 0, so no WAL is retained to show which columns were changed", "raise history.keep")
 	case c.Verification.Mode != config.VerifyContinuously || c.Verification.Repair != config.RepairRows:
 		return unused("agents do not repair rows continuously, so most changes that a conflict overwrites stay lost",
 			"set profile: hands_off, or verification: {mode: continuous, repair: last_update_wins}")

@@ -22,7 +22,7 @@ func connectionRoom(f Facts, n topology.NodeState) []Finding {
 	}
 	return []Finding{{
 		Node: n.Name, Code: "connection_room", Severity: Warning,
-		Detail: fmt.Sprintf("the database accepts %d connections, of which %d agents may take %d, so clients may be refused", have, agents, need),
+		Detail: fmt.Sprintf("the database accepts %d connections, and the %d agents may use %d of them, so clients may be refused", have, agents, need),
 		Remedy: fmt.Sprintf("raise max_connections, and the database's CONNECTION LIMIT if it has one, to what clients need plus %d, and restart the server", need),
 	}}
 }

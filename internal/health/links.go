@@ -20,8 +20,8 @@ func applyWorkers(f Facts, n topology.NodeState) (out []Finding) {
 		case fenced:
 			out = append(out, Finding{
 				Node: n.Name, Code: "fenced", Severity: Info,
-				Detail: fmt.Sprintf("%s is fenced off from %s until that is taken back", n.Name, peer.Name),
-				Remedy: "healer status says what it waits for",
+				Detail: fmt.Sprintf("Healer has disabled the subscription of %s to %s until %[2]s rejoins", n.Name, peer.Name),
+				Remedy: "healer status shows what the rejoin is waiting for",
 			})
 		case !sub.Enabled: // the engine reports disabled subscriptions
 		case stopped:
@@ -29,8 +29,9 @@ func applyWorkers(f Facts, n topology.NodeState) (out []Finding) {
 		case sub.Worker == topology.WorkerNone:
 			out = append(out, Finding{
 				Node: n.Name, Code: "no_worker", Severity: Warning,
-				Detail: fmt.Sprintf("subscription %q has no apply worker just now", sub.Name),
-				Remedy: "the log of " + n.Name + " says why: at which table or column it fails, or that no worker is free, and only then raise " + workers(n),
+				Detail: fmt.Sprintf("subscription %q has no running apply worker", sub.Name),
+				Remedy: "see the PostgreSQL log of " + n.Name + " for the table or column at which the worker fails; " +
+					"only if the log says that no worker is free, raise " + workers(n),
 			})
 		}
 	}
@@ -68,13 +69,14 @@ func feedingSlots(f Facts, n topology.NodeState) []Finding {
 		case i < 0:
 			out = append(out, Finding{
 				Node: n.Name, Code: "slot_missing", Severity: Blocking,
-				Detail: fmt.Sprintf("slot %q on %s, which feeds subscription %q, is gone: what it held back is not sent any more", sub.Slot, provider.Name, sub.Name),
+				Detail: fmt.Sprintf("slot %q on %s, used by subscription %q, no longer exists: the changes that it retained cannot be sent",
+					sub.Slot, provider.Name, sub.Name),
 				Remedy: newSlot(n, provider),
 			})
 		case provider.Slots[i].WALStatus == "lost":
 			out = append(out, Finding{
 				Node: n.Name, Code: "slot_lost", Severity: Blocking,
-				Detail: fmt.Sprintf("slot %q on %s, which feeds subscription %q, has lost its WAL", sub.Slot, provider.Name, sub.Name),
+				Detail: fmt.Sprintf("slot %q on %s, used by subscription %q, has lost its WAL", sub.Slot, provider.Name, sub.Name),
 				Remedy: newSlot(n, provider),
 			})
 		}
@@ -99,5 +101,5 @@ func rebuild(n topology.NodeState) string {
 	if n.Engine == "" {
 		return "healer node rebuild " + n.Name + " --dry-run"
 	}
-	return "fill " + n.Name + " anew from another node: " + subtables.ByHand(n, "...")
+	return "reload the data of " + n.Name + " from another node: " + subtables.ByHand(n, "...")
 }

@@ -27,7 +27,8 @@ func lostUpdates(f Facts) (out []Finding) {
 		}
 		out = append(out, Finding{
 			Code: "updates_lost", Severity: Warning,
-			Detail: fmt.Sprintf("updates of %s are being lost: in the last hour, two nodes have written the same row at once %d times, and only the later write stays", table, counts[table]),
+			Detail: fmt.Sprintf("updates of %s are being lost: in the last hour, "+
+				"two nodes wrote the same row concurrently %d times, and only the later write is kept", table, counts[table]),
 			Remedy: "send the clients that write this table to a single primary, the node whose agent answers 200 at /primary: docs/clients.md",
 		})
 	}

@@ -30,5 +30,5 @@ func mergeInEffect(f Facts) []Finding {
 	if len(f.Config.Merge) == 0 || f.Config.Duplicates != config.StopAtDuplicates {
 		return nil
 	}
-	return []Finding{{Code: "merge_unused", Severity: Warning, Detail: "conflicts.merge is set, but conflicts.duplicates is stop", Remedy: "remove one of the two keys"}}
+	return []Finding{{Code: "merge_unused", Severity: Warning, Detail: "conflicts.merge is set, but conflicts.duplicates is stop", Remedy: "remove one of the two settings"}}
 }

@@ -38,7 +38,7 @@ type extendedType struct {
 func extendedTypes() map[string]extendedType {
 	return map[string]extendedType{
 		"interval": {since: 17, values: "infinity", remedy: "ALTER TABLE %[1]s ADD CHECK (isfinite(%[2]s)) on the newer servers"},
-		"jsonpath": {since: 17, values: ".bigint() and other methods", remedy: "keep them out of %[2]s of %[1]s"},
+		"jsonpath": {since: 17, values: ".bigint() and other methods", remedy: "do not store such values in column %[2]s of %[1]s"},
 	}
 }
 
@@ -66,14 +66,16 @@ func mixedMajors(f Facts, n topology.NodeState) []Finding {
 		if slices.Contains(x.Failover, sub.Name) && theirs < 17 {
 			out = append(out, Finding{
 				Node: n.Name, Code: "mixed_failover", Severity: Warning,
-				Detail: fmt.Sprintf("subscription %q has failover = true, which PostgreSQL %d of %s does not know: the slot is not on its standbys", sub.Name, theirs, provider.Name),
+				Detail: fmt.Sprintf("subscription %q has failover = true, which PostgreSQL %d on %s does not support: "+
+					"its slot is not synchronized to that node's standbys", sub.Name, theirs, provider.Name),
 				Remedy: "upgrade " + provider.Name + " to PostgreSQL 17 or later",
 			})
 		}
 		if slices.Contains(x.Binary, sub.Name) && theirs != major {
 			out = append(out, Finding{
 				Node: n.Name, Code: "mixed_binary", Severity: Warning,
-				Detail: fmt.Sprintf("subscription %q asks PostgreSQL %d of %s for binary values, whose form is only the same within one major", sub.Name, theirs, provider.Name),
+				Detail: fmt.Sprintf("subscription %q requests binary format from PostgreSQL %d on %s, but that format can differ between major versions",
+					sub.Name, theirs, provider.Name),
 				Remedy: "ALTER SUBSCRIPTION " + name + " SET (binary = false)",
 			})
 		}
@@ -82,7 +84,8 @@ func mixedMajors(f Facts, n topology.NodeState) []Finding {
 		if oldest < 18 && subscribed(f, n.Name, pub) {
 			out = append(out, Finding{
 				Node: n.Name, Code: "mixed_generated", Severity: Warning,
-				Detail: fmt.Sprintf("publication %q sends generated columns, which PostgreSQL %d does not: a column that is generated there stops its apply workers, and from its log the values are missing", pub, oldest),
+				Detail: fmt.Sprintf("publication %q sends generated columns, which PostgreSQL %d does not support: "+
+					"its apply workers stop if the column is generated there too, and the values are missing when a recovery decodes its WAL", pub, oldest),
 				Remedy: "ALTER PUBLICATION " + postgres.Ident(pub) + " SET (publish_generated_columns = none), and let each node generate them",
 			})
 		}
@@ -109,7 +112,8 @@ func unreadableValues(n topology.NodeState, columns []Column, major, newest int)
 		}
 		out = append(out, Finding{
 			Node: n.Name, Code: "mixed_values", Severity: Info,
-			Detail: fmt.Sprintf("PostgreSQL %d does not read what later ones may write into %s (type %s: %s): such a row stops its apply workers, and a recovery",
+			Detail: fmt.Sprintf("PostgreSQL %d cannot read some values that newer versions can write to %s (type %s: %s): "+
+				"such a row would stop its apply workers and any recovery",
 				major, strings.Join(where, ", "), name, typ.values),
 			Remedy: strings.Join(remedies, "; ") + "; or upgrade " + n.Name,
 		})

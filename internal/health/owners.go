@@ -29,7 +29,7 @@ func readmitRights(f Facts, n topology.NodeState) []Finding {
 	}
 	return []Finding{{
 		Node: n.Name, Code: "readmit_rights", Severity: Warning, Remedy: why.Hint,
-		Detail: "recovery.readmit is auto, but agents could not take back a promoted or restored node: " + why.Err.Error(),
+		Detail: "recovery.readmit is auto, but agents could not readmit a promoted or restored node: " + why.Err.Error(),
 	}}
 }
 
@@ -39,13 +39,15 @@ func ownersCode(f Facts, n topology.NodeState) []Finding {
 	if len(all) == 0 {
 		return nil
 	}
-	detail := fmt.Sprintf("the role %s could get Healer's rights: table %s runs %s as whoever reads or writes it", all[0].Role, all[0].Table, all[0].What)
+	detail := fmt.Sprintf("role %s could gain the privileges of Healer's role: table %s runs %s with the privileges of whoever reads or writes it",
+		all[0].Role, all[0].Table, all[0].What)
 	if len(all) > 1 {
 		detail += fmt.Sprintf(", and there are %d more such uses", len(all)-1)
 	}
 	return []Finding{{
 		Node: n.Name, Code: "owner_code", Severity: Warning, Detail: detail,
-		Remedy: fmt.Sprintf("if that role may have them, add %q to schema.trust; or give its functions and tables to a role that may", all[0].Role),
+		Remedy: fmt.Sprintf("if you trust that role with those privileges, add %q to schema.trust; "+
+			"otherwise transfer its functions and tables to a role that you trust", all[0].Role),
 	}}
 }
 
@@ -66,8 +68,10 @@ func untrustedOwners(f Facts) []Finding {
 	}
 	return []Finding{{
 		Code: "schema_trust", Severity: Warning,
-		Detail: "a migration of these roles is not carried if a default, a check or an index calls one of their functions: " + strings.Join(roles, ", "),
-		Remedy: "add those that may have Healer's rights to schema.trust (docs/security.md#owners-of-tables); make such changes of the others on each node by hand",
+		Detail: "a migration by one of these roles is not replicated if a default, " +
+			"a check constraint or an index calls a function that the role owns: " + strings.Join(roles, ", "),
+		Remedy: "add the roles that you trust with Healer's privileges to schema.trust (docs/security.md#owners-of-tables); " +
+			"for the other roles, run such migrations on each node by hand",
 	}}
 }
 
@@ -80,7 +84,8 @@ func superuserCarries(f Facts, n topology.NodeState) []Finding {
 	}
 	return []Finding{{
 		Node: n.Name, Code: "schema_superuser", Severity: Warning,
-		Detail: "schema.heal is auto and Healer's role is a superuser, so these roles could become one here through a table of theirs: " + strings.Join(roles, ", "),
-		Remedy: "give Healer a role of its own with healer grants; or add them to schema.trust",
+		Detail: "schema.heal is auto and Healer's role is a superuser, " +
+			"so these roles could gain superuser privileges through a table that they own: " + strings.Join(roles, ", "),
+		Remedy: "give Healer its own non-superuser role with healer grants; or add these roles to schema.trust",
 	}}
 }

@@ -52,12 +52,12 @@ func noQuorum(f Facts, n topology.NodeState) []Finding {
 	if why == "" || f.Fenced(n.Name) {
 		return nil
 	}
-	remedy := "bring back a node or its link, and commits go on by themselves"
+	remedy := "bring back a node or its replication link, and the waiting commits will continue"
 	if held := role.HealingHeldUp(f.Orders); held != "" {
 		remedy += "; " + held
 	}
 	if f.Config.Commit == config.CommitQuorum {
-		remedy += "; to go on without a quorum: healer quorum waive --dry-run"
+		remedy += "; to continue without a quorum: healer quorum waive --dry-run"
 	}
 	return []Finding{{Node: n.Name, Code: harm.NoQuorum, Severity: Blocking, Detail: why, Remedy: remedy}}
 }
@@ -69,8 +69,8 @@ func quorumUnset(f Facts, n topology.NodeState) []Finding {
 		return nil
 	}
 	return []Finding{{
-		Node: n.Name, Code: "quorum_unset", Severity: Warning, Detail: "commit is quorum, but its commits do not wait for other nodes",
-		Remedy: "start its agent, or reload it with this file; if that does not help: healer doctor",
+		Node: n.Name, Code: "quorum_unset", Severity: Warning, Detail: "`commit` is set to quorum, but commits on this node do not wait for other nodes",
+		Remedy: "start the node's agent, or reload it with this configuration file; if that does not help: healer doctor",
 	}}
 }
 
@@ -86,14 +86,14 @@ func quorumOffered(f Facts, n topology.NodeState) (out []Finding) {
 	if c.Owned != "" {
 		out = append(out, Finding{
 			Node: n.Name, Code: "quorum_refused", Severity: Blocking,
-			Detail: "commit is quorum, but Healer cannot set synchronous_standby_names: " + c.Owned,
+			Detail: "`commit` is set to quorum, but Healer cannot set synchronous_standby_names: " + c.Owned,
 			Remedy: "leave that setting to Healer, or set commit to local (docs/quorum.md#where-it-is-not-offered)",
 		})
 	}
 	if len(c.Grants) > 0 {
 		out = append(out, Finding{
 			Node: n.Name, Code: "quorum_rights", Severity: Blocking, Remedy: strings.Join(c.Grants, "; "),
-			Detail: "commit is quorum, but Healer's role lacks a right to set synchronous_standby_names, or to end the sessions that wait",
+			Detail: "`commit` is set to quorum, but Healer's role lacks the privilege to set synchronous_standby_names or to terminate waiting sessions",
 		})
 	}
 	return out
@@ -104,7 +104,7 @@ func quorumWeakened(f Facts, n topology.NodeState) (out []Finding) {
 	add := func(remedy, format string, args ...any) {
 		out = append(out, Finding{Node: n.Name, Code: "quorum_weakened", Severity: Warning, Detail: fmt.Sprintf(format, args...), Remedy: remedy})
 	}
-	c, exact := f.Servers[n.Name].Commits, "list only the subscriptions of the mesh: "+quorum.Wanted(n, f.Observation).String()
+	c, exact := f.Servers[n.Name].Commits, "list only the other nodes' subscriptions: "+quorum.Wanted(n, f.Observation).String()
 	for _, o := range c.OptOuts {
 		remedy := "ALTER " + o.Of + " SET synchronous_commit = on"
 		if o.Of == "SYSTEM" {
@@ -119,15 +119,15 @@ func quorumWeakened(f Facts, n topology.NodeState) (out []Finding) {
 		return out
 	}
 	if slices.Contains(quorum.Parse(n.StandbyNames).List, "*") {
-		add(exact, "synchronous_standby_names has *, so any reader of the WAL can confirm a commit, such as a backup or the copy of a table")
+		add(exact, "synchronous_standby_names contains *, so any replication connection can confirm a commit, including a backup or an initial table copy")
 	}
 	if strangers := quorum.Strangers(n, f.Observation); len(strangers) > 0 {
-		add(exact, "synchronous_standby_names lists %s, which is no subscription of the mesh and can confirm in place of one", strings.Join(strangers, ", "))
+		add(exact, "synchronous_standby_names lists %s, which is not a subscription of a cluster node, but can confirm commits in place of one", strings.Join(strangers, ", "))
 	}
 	for _, peer := range f.Observation.Nodes {
 		if sub, _ := peer.From(n.Name); sub.Application != "" && quorum.Counts(n, peer.Name, f.Observation) {
 			add("on "+peer.Name+": ALTER SUBSCRIPTION "+sub.Name+" CONNECTION, without application_name",
-				"subscription %s of %s sets application_name, so its workers that copy a table can confirm commits too", sub.Name, peer.Name)
+				"subscription %s on %s sets application_name, so its table synchronization workers can confirm commits too", sub.Name, peer.Name)
 		}
 	}
 	return out
@@ -178,7 +178,7 @@ func quorumUncovered(f Facts, n topology.NodeState) []Finding {
 	}
 	return []Finding{{
 		Node: n.Name, Code: "quorum_uncovered", Severity: Info,
-		Detail: "these are acknowledged without a copy on another node: " + strings.Join(what, "; "),
-		Remedy: "keep what must survive the node in published tables (docs/quorum.md#what-is-not-covered)",
+		Detail: "quorum commit does not protect the following, which can be lost with the node: " + strings.Join(what, "; "),
+		Remedy: "keep data that must survive a node failure in published tables (docs/quorum.md#what-is-not-covered)",
 	}}
 }

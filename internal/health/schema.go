@@ -11,5 +11,5 @@ func schemasUnread(f Facts) []Finding {
 	if f.SchemasErr == nil {
 		return nil
 	}
-	return []Finding{{Code: "not_asked", Severity: Info, Detail: "the schemas were not compared: " + f.SchemasErr.Error(), Remedy: "healer schema diff"}}
+	return []Finding{{Code: "not_asked", Severity: Info, Detail: "cannot compare the schemas of the nodes: " + f.SchemasErr.Error(), Remedy: "healer schema diff"}}
 }

@@ -27,11 +27,11 @@ func openEndpoints(f Facts) []Finding {
 		open      bool
 		risk, key string
 	}{
-		{gossip, c.Gossip.Keys == "", "anybody who reaches the gossip (%s) can steer the agents", "gossip.keys"},
-		{api, c.API.ReaderTokenFile == "", "anybody who reaches the API (%s) can read reports, which have keys of rows", "api.reader_token_file"},
-		{api, !c.API.TLS.On() && c.API.TokenFile+c.API.ReaderTokenFile != "", "tokens reach the API (%s) unencrypted", "api.tls"},
-		{nats, plainNATS && c.NATS.TokenFile == "", "anybody who reaches NATS (%s) can read and forge events", "nats.token_file"},
-		{nats, plainNATS && c.NATS.TokenFile != "", "tokens reach NATS (%s) unencrypted", "nats.tls"},
+		{gossip, c.Gossip.Keys == "", "anybody who can reach the gossip port (%s) can send commands to the agents", "gossip.keys"},
+		{api, c.API.ReaderTokenFile == "", "anybody who can reach the API (%s) can read reports, which contain key values of rows", "api.reader_token_file"},
+		{api, !c.API.TLS.On() && c.API.TokenFile+c.API.ReaderTokenFile != "", "tokens are sent to the API (%s) unencrypted", "api.tls"},
+		{nats, plainNATS && c.NATS.TokenFile == "", "anybody who can reach NATS (%s) can read and forge events", "nats.token_file"},
+		{nats, plainNATS && c.NATS.TokenFile != "", "tokens are sent to NATS (%s) unencrypted", "nats.tls"},
 	} {
 		if e.open && e.at != "" {
 			out = append(out, Finding{

@@ -16,8 +16,8 @@ func reachable(_ Facts, n topology.NodeState) []Finding {
 		return nil
 	}
 	return []Finding{{
-		Node: n.Name, Code: "unreachable", Severity: Blocking, Detail: "the server cannot be read: " + n.Problem,
-		Remedy: "start it, or correct its dsn in the file",
+		Node: n.Name, Code: "unreachable", Severity: Blocking, Detail: "the server cannot be queried: " + n.Problem,
+		Remedy: "start the server, or correct its dsn in the configuration file",
 	}}
 }
 
@@ -56,8 +56,8 @@ func unlimitedWAL(f Facts, n topology.NodeState) []Finding {
 	}
 	return []Finding{{
 		Node: n.Name, Code: "wal_unlimited", Severity: Warning,
-		Detail: "a node that stays lost would fill the disk of the WAL: no limit is set, and the agent cannot see that disk: " + why,
-		Remedy: "set slots.max_bytes to half of what is free there, or let the agent see it: docs/nodes.md#a-long-absence",
+		Detail: "if another node stays down, retained WAL can fill the disk: no limit is set, and the agent cannot measure the free space for pg_wal: " + why,
+		Remedy: "set slots.max_bytes to half of the free space on that disk, or give the agent access to the disk: docs/nodes.md#a-long-absence",
 	}}
 }
 
@@ -83,12 +83,13 @@ func unproven(f Facts, n topology.NodeState) []Finding {
 func clusterSize(f Facts) []Finding {
 	switch {
 	case len(f.Config.Nodes) == 1:
-		return []Finding{{Code: "single_node", Severity: Info, Detail: "one server is no mesh yet", Remedy: "healer node add NAME --dsn DSN --dry-run"}}
+		return []Finding{{Code: "single_node", Severity: Info, Detail: "the cluster has only one node, so nothing is replicated yet",
+			Remedy: "healer node add NAME --dsn DSN --dry-run"}}
 	case len(f.Config.Nodes) == 2 && len(f.Config.Witnesses) == 0:
 		return []Finding{{
 			Code: "no_witness", Severity: Warning,
-			Detail: "two nodes without a witness: after the loss of one the other has no majority, and Healer only advises",
-			Remedy: "run `healer agent --witness` on a third machine and name it under witnesses",
+			Detail: "two nodes without a witness: if one fails, the other has no majority, so Healer acts only with an operator's approval",
+			Remedy: "run `healer agent --witness` on a third machine, and list it under `witnesses` in the configuration file",
 		}}
 	}
 	return nil
@@ -101,7 +102,7 @@ func noProfile(f Facts) []Finding {
 	}
 	return []Finding{{
 		Code: "no_profile", Severity: Info,
-		Detail: "the file names no profile, so agents repair between live nodes only what its other keys allow",
+		Detail: "the configuration file sets no profile, so agents fix problems between running nodes only where a setting explicitly allows it",
 		Remedy: "add `profile: hands_off` and reload the agents: docs/configuration.md#profile",
 	}}
 }
@@ -113,8 +114,9 @@ func unsurveyed(f Facts, n topology.NodeState) []Finding {
 		return nil
 	}
 	return []Finding{{
-		Node: n.Name, Code: "not_asked", Severity: Warning, Detail: "tables, collations, standbys, Patroni and the clock may not be known: " + err.Error(),
-		Remedy: "healer doctor, again",
+		Node: n.Name, Code: "not_asked", Severity: Warning, Detail: "the checks of tables, collations, standbys, " +
+			"Patroni and the clock may be incomplete: " + err.Error(),
+		Remedy: "run healer doctor again",
 	}}
 }
 
@@ -122,18 +124,18 @@ func unsurveyed(f Facts, n topology.NodeState) []Finding {
 func unfinishedSurvey(f Facts) (out []Finding) {
 	if f.SequencesErr != nil {
 		out = append(out, Finding{
-			Code: "not_asked", Severity: Warning, Detail: "the sequences were not compared: " + f.SequencesErr.Error(), Remedy: "healer doctor, again",
+			Code: "not_asked", Severity: Warning, Detail: "cannot compare the sequences of the nodes: " + f.SequencesErr.Error(), Remedy: "run healer doctor again",
 		})
 	}
 	if f.DiscardedErr != nil {
 		out = append(out, Finding{
-			Code: "not_asked", Severity: Warning, Detail: "spock.exception_log was not read: " + f.DiscardedErr.Error(), Remedy: "healer doctor, again",
+			Code: "not_asked", Severity: Warning, Detail: "cannot read spock.exception_log: " + f.DiscardedErr.Error(), Remedy: "run healer doctor again",
 		})
 	}
 	if f.UnreceivedErr != nil {
 		out = append(out, Finding{
-			Code: topology.FindingUnreceived, Severity: Info, Detail: "it is unknown whether all subscriptions receive all tables: " + f.UnreceivedErr.Error(),
-			Remedy: "run healer doctor again when that is dealt with",
+			Code: topology.FindingUnreceived, Severity: Info, Detail: "cannot check whether all subscriptions receive all tables: " + f.UnreceivedErr.Error(),
+			Remedy: "fix that error, and run healer doctor again",
 		})
 	}
 	return out

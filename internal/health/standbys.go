@@ -50,8 +50,9 @@ func failover(f Facts, n topology.NodeState) (out []Finding) {
 	if x.Standby && f.Config.Recovery.Readmit != config.ReadmitByAgents {
 		out = append(out, Finding{
 			Node: n.Name, Code: "standby", Severity: Info,
-			Detail: "it has a standby: if that is promoted without the last transactions, the others stay fenced off from the node until an operator takes it back",
-			Remedy: "recovery: {readmit: auto}, and detection: {failover_grace: 30s} for the time of a failover: docs/failover.md",
+			Detail: "this node has a standby: if the standby is promoted without the latest transactions, " +
+				"replication from the node stays disabled until an operator readmits it",
+			Remedy: "set recovery: {readmit: auto}, and allow time for a failover with detection: {failover_grace: 30s}: docs/failover.md",
 		})
 	}
 	if x.Patroni {
@@ -81,18 +82,20 @@ func standbys(f Facts, n topology.NodeState) (out []Finding) {
 	if len(x.SequenceGrants) > 0 {
 		out = append(out, Finding{
 			Node: n.Name, Code: "sequence_grant", Severity: Warning, Remedy: "on every node: " + strings.Join(x.SequenceGrants, "; "),
-			Detail: "Healer's role may not advance all sequences after a promotion, so numbers could be given twice",
+			Detail: "Healer's role lacks the privilege to advance some sequences after a promotion, so they could generate the same value twice",
 		})
 	}
 	for i := 1; i < len(x.Hosts); i++ {
 		c := standbyCheck{Host: x.Hosts[i], primary: x.Hosts[0], node: n}
 		switch {
 		case c.Problem != "":
-			c.add(Warning, "standby_unreachable", "cannot be read: "+c.Problem, "start it with hot_standby = on and let Healer's role in, or remove it from the dsn")
+			c.add(Warning, "standby_unreachable", "cannot be queried: "+c.Problem,
+				"start it with hot_standby = on and allow Healer's role to connect, or remove it from the dsn")
 		case c.System != c.primary.System:
-			c.add(Warning, "standby_foreign", "is no copy of the node's primary", "remove it from the dsn")
+			c.add(Warning, "standby_foreign", "is not a standby of this node: its system identifier differs from the primary's", "remove it from the dsn")
 		case !c.Standby:
-			c.add(Warning, "second_primary", "is a primary too: clients and subscriptions may reach either", "stop the old primary, and make it a standby with pg_rewind")
+			c.add(Warning, "second_primary", "is also a primary: clients and subscriptions may connect to either server",
+				"stop the old primary, and make it a standby with pg_rewind")
 		default:
 			c.settings()
 			c.synchronization()
@@ -126,12 +129,12 @@ func (c *standbyCheck) want(name, value, then, why string) {
 }
 
 func (c *standbyCheck) settings() {
-	c.want("wal_level", "logical", restart, "once it is promoted, no node can read from it")
-	c.want("track_commit_timestamp", "on", restart, "its promotion discards all commit timestamps, which decide conflicts")
+	c.want("wal_level", "logical", restart, "once it is promoted, no node can replicate from it")
+	c.want("track_commit_timestamp", "on", restart, "promoting it would discard all commit timestamps, which are needed to resolve conflicts")
 	for _, name := range capacities() {
 		has, _ := strconv.Atoi(c.Settings[name])
 		if need, _ := strconv.Atoi(c.primary.Settings[name]); has < need {
-			c.want(name, c.primary.Settings[name], restart, "that is less than the primary has")
+			c.want(name, c.primary.Settings[name], restart, "that is lower than on the primary")
 		}
 	}
 	for _, s := range [][2]string{{"max_slot_wal_keep_size", "-1"}, {"idle_replication_slot_timeout", "0"}} {
@@ -147,7 +150,7 @@ func (c *standbyCheck) settings() {
 // synchronization checks slot synchronization. From PostgreSQL 17 on, a standby can keep copies of the slots that the other nodes
 // read from.
 func (c *standbyCheck) synchronization() {
-	const lacks = "it does not get the slots that the other nodes read from, so every failover needs a readmission"
+	const lacks = "the slots of the other nodes' subscriptions are not synchronized to it, so the node must be readmitted after every failover"
 	own := c.Settings["primary_slot_name"]
 	if _, can := c.Settings["sync_replication_slots"]; !can || c.node.Engine != "" {
 		return
@@ -156,10 +159,11 @@ func (c *standbyCheck) synchronization() {
 	c.want("sync_replication_slots", "on", reload, lacks)
 	c.want("hot_standby_feedback", "on", reload, lacks)
 	if own == "" {
-		c.add(Warning, "standby_setting", "has no primary_slot_name: "+lacks, "make a physical slot on the primary, and name it in primary_slot_name on "+c.Address)
+		c.add(Warning, "standby_setting", "has no primary_slot_name: "+lacks,
+			"create a physical slot on the primary, and name it in primary_slot_name on "+c.Address)
 	}
 	if c.NoDatabase {
-		c.add(Warning, "standby_setting", "has no dbname in primary_conninfo: "+lacks, "on "+c.Address+": add dbname="+c.node.Database+" to it")
+		c.add(Warning, "standby_setting", "has no dbname in primary_conninfo: "+lacks, "on "+c.Address+": add dbname="+c.node.Database+" to primary_conninfo")
 	}
 	if len(c.found) == before {
 		c.missingSlots()
@@ -170,7 +174,7 @@ func (c *standbyCheck) synchronization() {
 	}
 	if own != "" && !c.primary.awaits(own) {
 		c.add(Info, "standby_not_awaited", "may lack transactions that other nodes have received",
-			fmt.Sprintf("on the primary: add %s to synchronized_standby_slots, if replication may stop while that standby is away", own))
+			fmt.Sprintf("on the primary: add %s to synchronized_standby_slots, if you accept that logical replication stops while that standby is down", own))
 	}
 }
 
@@ -190,11 +194,11 @@ func (c *standbyCheck) missingSlots() {
 		if here, has := c.slot(s.Name); s.Kind != topology.SlotMesh || has && !here.Lost {
 			continue
 		}
-		remedy := "wait until the primary has been written to; the log of " + c.Address + " says what the slot waits for"
+		remedy := "the slot is synchronized after the next writes on the primary; the PostgreSQL log of " + c.Address + " shows what it is waiting for"
 		if there, _ := c.primary.slot(s.Name); !there.Failover {
 			remedy = fmt.Sprintf("on %s: disable its subscription to %s, SET (failover = true), and enable it: docs/failover.md", s.To, c.node.Name)
 		}
-		c.add(Warning, "standby_slot_missing", fmt.Sprintf("lacks slot %q, from which %s reads", s.Name, s.To), remedy)
+		c.add(Warning, "standby_slot_missing", fmt.Sprintf("lacks slot %q, which the subscription of %s uses", s.Name, s.To), remedy)
 	}
 }
 
@@ -202,7 +206,7 @@ func (c *standbyCheck) missingSlots() {
 func (c *standbyCheck) leftSlots() {
 	for _, s := range c.node.Slots {
 		if here, has := c.slot(s.Name); has && !here.Synced && (s.Kind == topology.SlotRecovery || s.Kind == topology.SlotHistory) {
-			c.add(Warning, "standby_slot_left", fmt.Sprintf("has slot %q from its time as primary: it holds back WAL, and stops the synchronization of slots", s.Name),
+			c.add(Warning, "standby_slot_left", fmt.Sprintf("still has slot %q from when it was the primary: the slot retains WAL and prevents slot synchronization", s.Name),
 				"on "+c.Address+": SELECT pg_drop_replication_slot("+postgres.Literal(s.Name)+")")
 		}
 	}

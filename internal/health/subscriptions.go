@@ -42,13 +42,14 @@ func (f Facts) unsubscribed(node string) (providers []string) {
 func subscriptions(f Facts, n topology.NodeState) (out []Finding) {
 	providers := f.unsubscribed(n.Name)
 	if len(providers) > 0 && !n.ProvidersKnown() {
-		return unknownProviders(n, Blocking, "it may be "+strings.Join(providers, " or ")+", whose loss could not be healed here")
+		return unknownProviders(n, Blocking, "it may be "+strings.Join(providers, " or ")+"; if that node fails, "+
+			"Healer cannot recover its missing transactions here")
 	}
 	for _, name := range providers {
 		peer, _ := f.Observation.Node(name)
 		out = append(out, Finding{
 			Node: n.Name, Code: topology.FindingLinkMissing, Severity: Blocking,
-			Detail: fmt.Sprintf("%s does not subscribe to %s: if %s is lost, what is missing here is unknown", n.Name, name, name),
+			Detail: fmt.Sprintf("%s does not subscribe to %s: if %s fails, Healer cannot tell which of its transactions are missing here", n.Name, name, name),
 			Remedy: subscribe(n, peer, f.Observation),
 		})
 	}
@@ -60,7 +61,7 @@ func foreignSubscriptions(f Facts, n topology.NodeState) []Finding {
 	if len(f.unsubscribed(n.Name)) > 0 {
 		return nil
 	}
-	return unknownProviders(n, Warning, "it is left alone")
+	return unknownProviders(n, Warning, "Healer ignores this subscription")
 }
 
 func unknownProviders(n topology.NodeState, s Severity, consequence string) (out []Finding) {
@@ -68,8 +69,9 @@ func unknownProviders(n topology.NodeState, s Severity, consequence string) (out
 		if sub.Provider == "" {
 			out = append(out, Finding{
 				Node: n.Name, Code: topology.FindingLinkUnknown, Severity: s,
-				Detail: fmt.Sprintf("it is unknown which node subscription %q reads from: %s", sub.Name, consequence),
-				Remedy: "none is needed if it reads from outside of the cluster; else enable it and start its provider, whose session shows it",
+				Detail: fmt.Sprintf("cannot tell which node is the publisher of subscription %q: %s", sub.Name, consequence),
+				Remedy: "no action needed if the publisher is outside the cluster; " +
+					"otherwise enable the subscription and start the publisher, so that Healer can identify the connection",
 			})
 		}
 	}
@@ -81,7 +83,7 @@ func unknownProviders(n topology.NodeState, s Severity, consequence string) (out
 // name.
 func subscribe(n, peer topology.NodeState, obs topology.Observation) string {
 	name := n.Name + "_from_" + peer.Name
-	compare := "then, for what " + n.Name + " has missed: healer verify --repair --dry-run"
+	compare := "then, for the changes that " + n.Name + " has missed: healer verify --repair --dry-run"
 	// --source deletes on all nodes the rows that the source lacks, and a node that nobody subscribes to may be new and empty.
 	if slices.ContainsFunc(obs.Nodes, func(o topology.NodeState) bool { _, reads := o.From(peer.Name); return reads }) {
 		compare += " --source " + peer.Name

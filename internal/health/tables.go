@@ -46,7 +46,8 @@ func partialPublications(f Facts, n topology.NodeState) (out []Finding) {
 		}
 		out = append(out, Finding{
 			Node: n.Name, Code: "published_in_part", Severity: Warning,
-			Detail: fmt.Sprintf("publication %s leaves out %s: nodes differ by that, and a comparison after a recovery takes it for a divergence, and removes or puts back rows", pub.Publication, pub.LeavesOut),
+			Detail: fmt.Sprintf("publication %s does not publish %s: those changes make the nodes differ, "+
+				"and the comparison after a recovery would then delete or restore rows", pub.Publication, pub.LeavesOut),
 			Remedy: "ALTER PUBLICATION " + postgres.Ident(pub.Publication) + " SET (publish = 'insert, update, delete, truncate')",
 		})
 	}
@@ -65,7 +66,7 @@ func sharedSequences(f Facts) (out []Finding) {
 	for _, c := range f.SharedSequences {
 		out = append(out, Finding{
 			Code: "sequence_shared", Severity: Warning, Remedy: strings.Join(sequences.Remedy(c), "\n"),
-			Detail: fmt.Sprintf("sequence %s gives the same numbers on %s and %s: if both insert, their rows collide", c.Sequence, c.Nodes[0], c.Nodes[1]),
+			Detail: fmt.Sprintf("sequence %s generates the same values on %s and %s: if both nodes insert rows, their keys collide", c.Sequence, c.Nodes[0], c.Nodes[1]),
 		})
 	}
 	return out
@@ -80,7 +81,8 @@ func forcedRowSecurity(f Facts, n topology.NodeState) []Finding {
 	}
 	return []Finding{{
 		Node: n.Name, Code: "row_security", Severity: Blocking,
-		Detail: fmt.Sprintf("forced row security hides rows from role %s, so it can neither replay nor compare them: %s", s.Role, strings.Join(s.RowSecurity, ", ")),
+		Detail: fmt.Sprintf("FORCE ROW LEVEL SECURITY hides rows from role %s, so Healer can neither replay nor compare these tables: %s",
+			s.Role, strings.Join(s.RowSecurity, ", ")),
 		Remedy: "ALTER ROLE " + postgres.Ident(s.Role) + " BYPASSRLS",
 	}}
 }

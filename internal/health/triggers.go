@@ -23,8 +23,8 @@ func noTriggersKey(f Facts) []Finding {
 		keys += " and `schema: {heal: auto}`"
 	}
 	return []Finding{{
-		Code: "no_ddl_triggers", Severity: Info, Detail: "migrations are not replicated in order with the rows",
-		Remedy: "add " + keys + ", run the SQL of healer grants, and reload the agents: docs/migrations.md#switch-it-on",
+		Code: "no_ddl_triggers", Severity: Info, Detail: "migrations are not replicated in order with the row changes",
+		Remedy: "add " + keys + " to the configuration file, run the SQL that healer grants prints, and reload the agents: docs/migrations.md#switch-it-on",
 	}}
 }
 
@@ -46,7 +46,7 @@ func unfitRelease(f Facts, n topology.NodeState) []Finding {
 		found.Remedy += "; run no migration until then, or until agents of this version have switched the recording off"
 	case f.Config.Schema.Triggers:
 		found.Severity = Warning
-		found.Detail += ", so no node records migrations, and they are not replicated in order with the rows"
+		found.Detail += ", so no node records migrations, and they are not replicated in order with the row changes"
 	}
 	return []Finding{found}
 }
@@ -70,10 +70,11 @@ func triggers(f Facts, n topology.NodeState) []Finding {
 	case s.Disabled:
 		found.Code, found.Detail = "ddl_triggers_disabled", "an event trigger _healer_ddl_... is disabled or dropped, so migrations on this node are not recorded as they should be"
 	case s.Version != journal.Version():
-		found.Code, found.Detail = "ddl_triggers_outdated", "the event triggers are those of another version of Healer"
+		found.Code, found.Detail = "ddl_triggers_outdated", "the event triggers were installed by a different version of Healer"
 	case recordable && !s.Records() && len(f.Agents) > 0 && len(f.Config.Nodes) > 1 && allHaveTriggers(f):
 		found.Code, found.Detail = "ddl_triggers_idle", "the event triggers are installed, but agents have not switched them on"
-		found.Remedy = "that takes mode auto, no pause, and agents that have the file with ddl_triggers; otherwise the log of the agent that acts has the reason"
+		found.Remedy = "check that mode is auto, Healer is not paused, and all agents have loaded a configuration " +
+			"file with ddl_triggers; otherwise look for the reason in the agents' logs"
 	default:
 		return nil
 	}
@@ -87,8 +88,8 @@ func outsideReaders(f Facts, n topology.NodeState) (found []Finding) {
 	if len(slots) > 0 {
 		found = append(found, Finding{
 			Node: n.Name, Code: "outside_reader", Severity: Warning,
-			Detail: "the readers of the slots " + strings.Join(slots, ", ") + " may get the rows of healer_ddl.journal, at which a subscriber without that table stops. " +
-				"Until they are prepared, agents keep migrations from being recorded, so these are not replicated in order with the rows",
+			Detail: "the consumers of the slots " + strings.Join(slots, ", ") + " may receive rows of healer_ddl.journal, and a subscriber without that table would stop. " +
+				"Until these consumers are prepared, migrations are not recorded, and so not replicated in order with the row changes",
 			Remedy: "on each such subscriber run `" + journal.SubscriberSQL + "`, and let any other reader ignore that table; then set `outside_readers: [" +
 				strings.Join(slices.Concat(listed, slots), ", ") + "]` under `schema`, and reload the agents",
 		})

@@ -36,7 +36,7 @@ func unreadSlots(f Facts, n topology.NodeState) (out []Finding) {
 		}
 		out = append(out, Finding{
 			Node: n.Name, Code: topology.FindingSlotUnread, Severity: Warning,
-			Detail: fmt.Sprintf("slot %q has no reader and belongs to no node's subscription: it holds back %s of WAL", s.Name, topology.SizeText(s.RetainedBytes)),
+			Detail: fmt.Sprintf("slot %q is inactive and belongs to no node's subscription: it retains %s of WAL", s.Name, topology.SizeText(s.RetainedBytes)),
 			Remedy: fmt.Sprintf("unless a consumer outside the cluster needs it, on %s: SELECT pg_drop_replication_slot(%s)", n.Name, postgres.Literal(s.Name)),
 		})
 	}

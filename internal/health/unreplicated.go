@@ -25,12 +25,12 @@ func (u Unreplicated) Findings(accepted bool) (found []topology.Finding) {
 	case !u.LargeObjects:
 	case !accepted:
 		found = append(found, topology.Finding{
-			Code: "large_objects", Detail: "a failover would lose its large objects, which PostgreSQL does not replicate",
+			Code: "large_objects", Detail: "a failover would lose this node's large objects, which logical replication does not copy",
 			Remedy: "move them to bytea columns; or accept that with primary: {may_lose_large_objects: true}",
 		})
 	case len(u.OIDsBehind) > 0:
 		found = append(found, topology.Finding{
-			Code: "large_objects", Detail: "after a failover, " + strings.Join(u.OIDsBehind, " or ") + " could use the OIDs of its large objects again",
+			Code: "large_objects", Detail: "after a failover, " + strings.Join(u.OIDsBehind, " or ") + " could reuse the OIDs of this node's large objects",
 			Remedy: "wait while agents advance the OID counters; they need ddl_triggers, installed by this version of healer grants",
 		})
 	default:

@@ -46,6 +46,7 @@ func keyGrants(f Facts, n topology.NodeState) []Finding {
 	}
 	return []Finding{{
 		Node: n.Name, Code: "grant", Severity: Warning, Remedy: strings.Join(missing, ";\n"),
-		Detail: "Healer's role cannot check some foreign keys of replicated tables: it misses their orphans, and refuses repairs that depend on them",
+		Detail: "Healer's role lacks the privileges to check some foreign keys of replicated tables, " +
+			"so it cannot find orphaned rows there, and refuses repairs that depend on those keys",
 	}}
 }

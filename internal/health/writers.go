@@ -34,18 +34,20 @@ func primaryRights(f Facts, n topology.NodeState) (out []Finding) {
 	if len(needs.Grants) > 0 {
 		x := Finding{
 			Node: n.Name, Code: "primary_rights", Severity: Warning, Remedy: strings.Join(needs.Grants, "; "),
-			Detail: "when the role of the primary moves, Healer's role may not end the old primary's client sessions, or not carry all sequences over",
+			Detail: "Healer's role lacks a privilege that it needs when the primary changes: " +
+				"to terminate client sessions on the old primary, or to advance all sequences on the new one",
 		}
 		if f.Config.Writers == config.WritersPrimary {
 			x.Severity = Blocking
-			x.Detail = "writers is primary, but Healer's role lacks a right to switch the server to read-only and back, to end client sessions, or to carry sequences over"
+			x.Detail = "`writers` is set to primary, but Healer's role lacks a privilege to switch the server to " +
+				"read-only and back, to terminate client sessions, or to advance sequences"
 		}
 		out = append(out, x)
 	}
 	if needs.NoAlterSystem {
 		out = append(out, Finding{
 			Node: n.Name, Code: "allow_alter_system", Severity: Blocking,
-			Detail: "writers is primary, but allow_alter_system is off, so agents cannot switch the server to read-only and back",
+			Detail: "`writers` is set to primary, but allow_alter_system is off, so agents cannot switch the server to read-only and back",
 			Remedy: "set allow_alter_system = on in postgresql.conf and reload the server, or set writers to all",
 		})
 	}
@@ -64,7 +66,8 @@ func readOnlyDatabases(f Facts, n topology.NodeState) []Finding {
 	}
 	return []Finding{{
 		Node: n.Name, Code: "read_only_databases", Severity: Warning, Remedy: strings.Join(sql, "; "),
-		Detail: "writers is primary, so these databases of the server are read-only too while the node is not the primary: " + strings.Join(others, ", "),
+		Detail: "`writers` is set to primary, so these other databases on the server are also read-only " +
+			"while the node is not the primary: " + strings.Join(others, ", "),
 	}}
 }
 
@@ -81,7 +84,7 @@ func readOnlyTriggers(f Facts, n topology.NodeState) []Finding {
 	slices.Sort(sql)
 	return []Finding{{
 		Node: n.Name, Code: "read_only_trigger", Severity: Warning, Remedy: strings.Join(slices.Compact(sql), "; "),
-		Detail: fmt.Sprintf("writers is primary, so replication stops if one of these triggers writes: %s. "+
+		Detail: fmt.Sprintf("`writers` is set to primary, so replication to a read-only node stops if one of these triggers writes: %s. "+
 			"The remedy lets the subscription's owner write on every node, so applications must not log in as that role", strings.Join(slices.Compact(names), ", ")),
 	}}
 }

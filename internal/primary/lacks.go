@@ -22,7 +22,7 @@ type Lack struct {
 func Lacks(w planner.World, node string, origins []string) (l Lack) {
 	n, _ := w.Observation.Node(node)
 	if !n.Reachable {
-		return Lack{Why: node + " cannot be read"}
+		return Lack{Why: node + " cannot be queried"}
 	}
 	for _, origin := range origins {
 		if Sends(w, origin, n) {
@@ -49,20 +49,20 @@ func lacksLost(w planner.World, n topology.NodeState, origin string) string {
 		_, unknown := s.UnknownTo(origin)
 		switch {
 		case s.Name == origin && !s.Reachable && w.State(origin) == planner.StateUp:
-			return origin + " is up, but cannot be read"
+			return origin + " is up, but cannot be queried"
 		case s.Name == origin || w.Observation.Rebuilding(s.Name) || !s.Reachable && away(w, s.Name):
 		case !s.Reachable:
-			return fmt.Sprintf("%s cannot be read, and may have more transactions of %s", s.Name, origin)
+			return fmt.Sprintf("%s cannot be queried, and may have more transactions from %s", s.Name, origin)
 		case unknown:
-			return fmt.Sprintf("nothing shows yet which subscription of %s reads from %s", s.Name, origin)
+			return fmt.Sprintf("it is not known yet which subscription on %s replicates from %s", s.Name, origin)
 		case sub.Worker == topology.WorkerBusy && (!fenced || sub.Enabled || len(sub.Stores) > 0):
-			return fmt.Sprintf("%s is still applying transactions of %s", s.Name, origin)
+			return fmt.Sprintf("%s is still applying transactions from %s", s.Name, origin)
 		default:
 			survivors = append(survivors, s)
 		}
 	}
 	if lsn, source := furthest(survivors, origin); lsn > appliedUpTo(w, n, origin) {
-		return fmt.Sprintf("%s lacks transactions of %s that %s has, up to %s", n.Name, origin, source, lsn)
+		return fmt.Sprintf("%s is missing transactions from %s that %s has applied, up to LSN %s", n.Name, origin, source, lsn)
 	}
 	return ""
 }

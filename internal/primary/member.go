@@ -165,7 +165,7 @@ func (m *Member) decide(s election.Senses) {
 		m.mu.Unlock()
 		if err != nil {
 			if first {
-				m.opts.Log.Warn("cannot save the vote for the primary: this agent cannot vote for another", "error", err)
+				m.opts.Log.Warn("cannot save this agent's vote in the election of the primary, so it cannot vote for a different node", "error", err)
 			}
 			return
 		}

@@ -194,9 +194,9 @@ func (o Order) Idle() bool { return !o.Open && len(o.Proven)+len(o.Released)+len
 func WhyUnverified(obs topology.Observation, node string) string {
 	switch {
 	case term.WasDeposed(obs, node):
-		return "it was the primary, and has not been compared with its successors yet"
+		return "it is a former primary, and its rows have not been compared with those of the later primaries yet"
 	case term.Unverified(obs, node):
-		return "it was behind when the primary changed, and has not caught up in order or been compared yet"
+		return "it was lagging when the primary changed, and has neither caught up in commit order nor had its rows compared yet"
 	}
 	return ""
 }

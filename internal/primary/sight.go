@@ -54,7 +54,7 @@ func (s Sight) Unwell() string {
 	case v.Life == detector.LifeSuspected && e.Kind == detector.Silent && e.Lasted >= s.Patience:
 		return "its server does not answer (" + string(e.Condition) + ")"
 	case s.cutOff():
-		return "it is cut off from a majority, which may have fenced it"
+		return "it cannot reach a majority of the agents, which may have stopped replicating from it"
 	}
 	return ""
 }
@@ -127,9 +127,9 @@ func Outside(w planner.World, node string) string {
 	case w.Observation.Rebuilding(node):
 		return "it is being added, rebuilt or readmitted"
 	case w.Replaced(node):
-		return "it lacks transactions that other nodes have applied of it"
+		return "it has lost some of its own transactions, which other nodes have already applied"
 	case w.Fenced(node) && !pausedForSnapshot(w.Observation, node):
-		return "other nodes are fenced off from it"
+		return "Healer has disabled other nodes' subscriptions to it"
 	case doubted && w.Memory[node].Proof.Of != n.Identity:
 		return "it was promoted, and is being checked for lost transactions"
 	case n.Reachable && !unread && len(n.Subscriptions) == 0:

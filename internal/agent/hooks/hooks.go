@@ -111,9 +111,9 @@ func nameOf(c config.Hook) string {
 
 func hintOf(c config.Hook) string {
 	if len(c.Exec) == 0 {
-		return "make the file of secret_file readable for the agent's user alone, with the secret of the receiver"
+		return "put the receiver's secret into the file that secret_file names, and make it readable only by the agent's user"
 	}
-	return "install the program on every host, or correct exec"
+	return "install the program on every host, or correct the hook's `exec` setting"
 }
 
 func (k *hook) open(c config.Hook, agent string) (err error) {
@@ -175,7 +175,7 @@ func (k *hook) handle(ctx context.Context, e events.Event, try int) error {
 		return nil
 	case errors.Is(ctx.Err(), context.Canceled):
 		k.count(func(s *api.Hook) { s.Running-- })
-		log.Info("hook is left to another agent")
+		log.Info("hook was interrupted; another agent will run it")
 		return err
 	}
 	givenUp := try >= tries
@@ -188,9 +188,9 @@ func (k *hook) handle(ctx context.Context, e events.Event, try int) error {
 		}
 	})
 	if givenUp {
-		log.Error("hook failed for the last time: the event is given up", "error", err)
+		log.Error("hook failed on its last attempt; giving up on this event", "error", err)
 	} else {
-		log.Warn("hook failed and is tried again", "error", err)
+		log.Warn("hook failed; will retry", "error", err)
 	}
 	return err
 }

@@ -83,7 +83,7 @@ func (k *hook) send(ctx context.Context, n notice, now time.Time) {
 	if err := k.service.send(ctx, n, now); err != nil {
 		k.count(func(s *api.Hook) {
 			if s.Problem != err.Error() {
-				k.log.Warn("hook failed and is tried again", "state", worstOf(n.Open), "error", err)
+				k.log.Warn("hook failed; will retry", "state", worstOf(n.Open), "error", err)
 			}
 			s.Failed++
 			s.Problem = err.Error()

@@ -78,7 +78,7 @@ func post(ctx context.Context, client *http.Client, url string, header http.Head
 		return nil
 	}
 	answer, _ := io.ReadAll(io.LimitReader(res.Body, maxShown)) // a part of it is enough
-	return fmt.Errorf("the receiver answers %s: %s", res.Status, shorten(string(answer), maxShown))
+	return fmt.Errorf("the webhook receiver returned %s: %s", res.Status, shorten(string(answer), maxShown))
 }
 
 // withoutURL removes the URL from an error, because its path may be a secret.
@@ -118,16 +118,17 @@ func readSecrets(path string) ([][]byte, error) {
 		if b64, found := strings.CutPrefix(line, "whsec_"); found {
 			key, err = base64.StdEncoding.DecodeString(b64)
 			if err != nil {
-				return nil, fmt.Errorf("%s: line %d is not base64 behind whsec_", path, i+1)
+				return nil, fmt.Errorf("%s: line %d: the text after whsec_ is not valid base64", path, i+1)
 			}
 		}
 		if len(key) < minSecret {
-			return nil, fmt.Errorf("%s: the secret in line %d has %d bytes: use %d at least, such as by `openssl rand -hex 32`", path, i+1, len(key), minSecret)
+			return nil, fmt.Errorf("%s: the secret on line %d has only %d bytes, but needs at least %d; create one with `openssl rand -hex 32`",
+				path, i+1, len(key), minSecret)
 		}
 		keys = append(keys, key)
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("%s has no secret", path)
+		return nil, fmt.Errorf("%s contains no secret", path)
 	}
 	return keys, nil
 }

@@ -40,10 +40,10 @@ func FromEnviron(get func(string) string) (Settings, error) {
 		return Settings{}, nil
 	}
 	if u, err := url.Parse(s.URL); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return Settings{}, fmt.Errorf("%s is no http or https URL: give one such as http://localhost:4318", name)
+		return Settings{}, fmt.Errorf("%s is not an http or https URL: give one such as http://localhost:4318", name)
 	}
 	if p := get(envProtocol); p != "" && !strings.HasPrefix(p, "http/") {
-		return Settings{}, fmt.Errorf("%s is %q: spans are sent as http/json only; a collector takes these at port 4318", envProtocol, p)
+		return Settings{}, fmt.Errorf("%s is %q, but Healer sends traces only as http/json, which collectors accept on port 4318", envProtocol, p)
 	}
 	if s.Service == "" {
 		s.Service = "healer"
@@ -56,7 +56,7 @@ func FromEnviron(get func(string) string) (Settings, error) {
 		value, err := url.PathUnescape(strings.TrimSpace(value))
 		key = strings.TrimSpace(key)
 		if !ok || key == "" || err != nil {
-			return Settings{}, fmt.Errorf("%s is not a list of key=value with commas between", envHeaders)
+			return Settings{}, fmt.Errorf("%s is not a comma-separated list of key=value pairs", envHeaders)
 		}
 		s.Headers.Add(key, value)
 	}

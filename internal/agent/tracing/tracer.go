@@ -80,7 +80,7 @@ func (t *Tracer) Record(entries ...executor.Entry) error {
 		select {
 		case t.queue <- t.runs[e.Run]:
 		default:
-			t.opts.Log.Warn("the spans of a run are dropped: the collector of traces is too slow", "run", e.Run, "recovery", e.Recovery)
+			t.opts.Log.Warn("dropped the trace of a run: the trace collector is too slow", "run", e.Run, "recovery", e.Recovery)
 		}
 		delete(t.runs, e.Run)
 	}
@@ -112,7 +112,7 @@ func (t *Tracer) sendAll(ctx context.Context) {
 			continue // it did nothing
 		}
 		if err := t.send(ctx, spans); err != nil {
-			t.opts.Log.Warn("the spans of a run are dropped: the collector of traces does not take them",
+			t.opts.Log.Warn("dropped the trace of a run: cannot send it to the trace collector",
 				"run", entries[0].Run, "recovery", entries[0].Recovery, "error", err)
 		}
 	}
@@ -153,10 +153,10 @@ func (t *Tracer) post(ctx context.Context, body []byte) error {
 		if s, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil && s >= 0 {
 			return backoff.RetryAfter(s)
 		}
-		return fmt.Errorf("it answers %s", resp.Status)
+		return fmt.Errorf("the collector returned %s", resp.Status)
 	}
 	if resp.StatusCode/100 != 2 {
-		return backoff.Permanent(fmt.Errorf("it answers %s", resp.Status))
+		return backoff.Permanent(fmt.Errorf("the collector returned %s", resp.Status))
 	}
 	return nil
 }

@@ -143,7 +143,7 @@ func (w *Watch) note(about string, err error) {
 		delete(w.problems, about)
 	} else if w.problems[about] != err.Error() {
 		w.problems[about] = err.Error()
-		w.o.Log.Warn("not all constraints are checked: tried again", "error", err)
+		w.o.Log.Warn("cannot check all constraints; will retry", "error", err)
 	}
 }
 
@@ -164,7 +164,7 @@ func findings(all []integrity.Breach) (out []topology.Finding) {
 		f := topology.Finding{Code: harm.ConstraintBroken, Detail: b.Problem() + ": " + strings.Join(names, "; "), Remedy: b.Remedy()}
 		switch {
 		case len(names) == 0:
-			f.Detail += "the known ones are mended, and the table is being read for more"
+			f.Detail += "the known violations are fixed, and the table is being scanned for more"
 		case b.More || len(b.Rows) > rowsNamed:
 			f.Detail += "; and more"
 			f.Remedy += fmt.Sprintf("; to list them all: healer verify --tables %s", b.Table)

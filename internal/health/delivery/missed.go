@@ -101,7 +101,7 @@ func (w *Watch) missedFindings(now time.Time) (out []topology.Finding) {
 	tables := map[kind][]topology.TableName{}
 	for _, m := range w.saved.Missed {
 		if !w.held[m.Table] && (m.Differs || w.overdue(m.Since, now)) {
-			k := kind{m.Node + " has missed changes of " + w.node + ", because " + m.Why, m.Differs}
+			k := kind{m.Node + " has missed changes from " + w.node + ", because " + m.Why, m.Differs}
 			tables[k] = append(tables[k], m.Table)
 		}
 	}
@@ -110,8 +110,8 @@ func (w *Watch) missedFindings(now time.Time) (out []topology.Finding) {
 	}) {
 		slices.SortFunc(tables[k], topology.TableName.Compare)
 		f := topology.Finding{
-			Code: harm.ChangesMissed, Detail: fmt.Sprintf("%s is still to be compared: %s", subtables.Names(tables[k]), k.cause),
-			Remedy: "wait: the agent of " + w.node + " compares the rows, and its log says what keeps it",
+			Code: harm.ChangesMissed, Detail: fmt.Sprintf("the rows of %s still have to be compared: %s", subtables.Names(tables[k]), k.cause),
+			Remedy: "wait: the agent of " + w.node + " will compare the rows; its log shows the reason for any delay",
 		}
 		if k.differs {
 			f.Detail, f.Remedy = fmt.Sprintf("rows of %s differ: %s", subtables.Names(tables[k]), k.cause), repairRemedy

@@ -186,7 +186,7 @@ func (w *Watch) comparePassed(ctx context.Context, g *mesh.Group, to string, s *
 		if differs {
 			since = now.Add(-w.patience)
 		}
-		w.miss(t, to, "slot "+s.name+" has passed them: somebody may have advanced, consumed or replaced it", since)
+		w.miss(t, to, "slot "+s.name+" was moved past them: somebody may have advanced, consumed or recreated it", since)
 	}
 	return err
 }

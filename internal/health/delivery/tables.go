@@ -46,7 +46,7 @@ func (w *Watch) lookAtTables(ctx context.Context) error {
 		for _, t := range u.Tables {
 			held[t] = true
 			if u.From == w.node {
-				w.miss(t, u.To, "its subscription did not have the table", now)
+				w.miss(t, u.To, "its subscription did not include the table", now)
 				w.missed(t).Since = now // another finding has said so up to now
 			}
 		}
@@ -111,7 +111,7 @@ func (w *Watch) takeOffer(o subtables.Offer, faulty []topology.TableName, now ti
 		}
 		link.Withheld = append(link.Withheld, t)
 	}
-	const why = "the table was not published for a time"
+	const why = "the table was temporarily not published"
 	for _, t := range before {
 		if o.Sent[t.Table] == nil || t.Faulty.IsZero() {
 			t.Faulty = now
@@ -178,13 +178,15 @@ func (w *Watch) readCopies(ctx context.Context, own *mesh.Group, held map[topolo
 }
 
 func copyFinding(link engine.Pair, tables []topology.TableName, failing bool) topology.Finding {
-	f := topology.Finding{Code: harm.CopyStuck, Detail: fmt.Sprintf("%s misses what %s writes to %s: the initial copy ", link.To, link.From, subtables.Names(tables))}
+	f := topology.Finding{Code: harm.CopyStuck, Detail: fmt.Sprintf("%s does not receive the changes that %s makes to %s: the initial table copy ",
+		link.To, link.From, subtables.Names(tables))}
 	if failing {
-		f.Detail += "fails again and again"
+		f.Detail += "keeps failing"
 		f.Remedy = "fix the error that the PostgreSQL log of " + link.To + " shows; for a duplicate key, delete no rows, but run: healer link refresh --dry-run"
 	} else {
 		f.Detail += "makes no progress"
-		f.Remedy = fmt.Sprintf("it waits for a transaction that is open on %s, or on %s for a lock or a free worker (max_logical_replication_workers)", link.From, link.To)
+		f.Remedy = fmt.Sprintf("the copy is waiting for an open transaction on %s, "+
+			"or for a lock or a free worker (max_logical_replication_workers) on %s: check both", link.From, link.To)
 	}
 	return f
 }

@@ -34,9 +34,11 @@ func (w *Watch) takenSlots(ctx context.Context, obs topology.Observation) (taken
 			continue
 		}
 		taken = append(taken, topology.Finding{
-			Code:   harm.SlotTaken,
-			Detail: fmt.Sprintf("%s misses what %s writes: slot %s is read by process %d (%s), and not by its subscription", slot.To, w.node, slot.Name, now.PID, now.Who),
-			Remedy: fmt.Sprintf("if that is a restored copy of %s, run healer detach on it; otherwise stop that client, and give it a slot of its own; on %s: SELECT pg_terminate_backend(%d)",
+			Code: harm.SlotTaken,
+			Detail: fmt.Sprintf("%s is missing changes from %s: slot %s is being consumed by process %d (%s) instead of by its subscription",
+				slot.To, w.node, slot.Name, now.PID, now.Who),
+			Remedy: fmt.Sprintf("if that client is a restored copy of %s, run healer detach on it; "+
+				"otherwise stop the client and give it its own slot; on %s: SELECT pg_terminate_backend(%d)",
 				slot.To, w.node, now.PID),
 		})
 	}

@@ -150,7 +150,7 @@ func (w *Watch) note(work string, err error) {
 	if err == nil {
 		w.problems.Delete(work)
 	} else if last, _ := w.problems.Swap(work, err.Error()); last != err.Error() {
-		w.o.Log.Warn("it is not known whether all changes arrive: tried again", "work", work, "error", err)
+		w.o.Log.Warn("cannot check whether all changes reach the subscribers; will retry", "work", work, "error", err)
 	}
 }
 

@@ -90,7 +90,8 @@ func (m *Monitor) heldCause(ctx context.Context, obs topology.Observation, f top
 	if c, found := m.blocker(ctx, obs, f); found {
 		return c
 	}
-	return topology.Cause{Kind: topology.CauseDuplicateKey, Detail: "Healer has stopped it at a question", Remedy: "healer link heal"}
+	return topology.Cause{Kind: topology.CauseDuplicateKey, Detail: "Healer has stopped the subscription at duplicate rows that need an operator's decision",
+		Remedy: "healer link heal"}
 }
 
 // cause finds out why a link has shown no work for too long.
@@ -130,11 +131,12 @@ func (m *Monitor) cause(ctx context.Context, obs topology.Observation, l link, t
 		}
 	}
 	c := topology.Cause{
-		Kind: topology.CauseApplyError, Detail: "the apply worker connects, and ends with an error",
-		Remedy: "fix the error that the PostgreSQL log of " + l.subscriber + " shows (a plain DELETE of a row in the way would reach all nodes)",
+		Kind: topology.CauseApplyError, Detail: "the apply worker connects, but then exits with an error",
+		Remedy: "fix the error that the PostgreSQL log of " + l.subscriber + " shows (do not simply " +
+			"DELETE a conflicting row: the DELETE would replicate to all nodes)",
 	}
 	if !retries {
-		c.Kind, c.Detail = topology.CauseUnknown, "the apply worker cannot connect, or was not started again after an error"
+		c.Kind, c.Detail = topology.CauseUnknown, "the apply worker cannot connect, or was not restarted after an error"
 	}
 	if t.sub.Halted || dormant {
 		c.Remedy += ", then run on " + l.subscriber + ": " + t.sub.Enable
@@ -157,8 +159,8 @@ func slotCause(l link, s sighting) topology.Cause {
 func senderCause(l link, s engine.Sender) topology.Cause {
 	if s.Wait == waitsForStandby {
 		return topology.Cause{
-			Kind: topology.CauseStandby, Detail: l.provider + " sends nothing that its standby has not confirmed",
-			Remedy: "start the standby, or take its slot out of synchronized_standby_slots on " + l.provider,
+			Kind: topology.CauseStandby, Detail: l.provider + " is waiting for its physical standby to confirm the WAL before sending it",
+			Remedy: "start the standby, or remove its slot from synchronized_standby_slots on " + l.provider,
 		}
 	}
 	return hung(topology.CauseSenderHung, "walsender", l.provider, s.PID)
@@ -177,19 +179,19 @@ func silenceCause(l link, b beat) topology.Cause {
 	switch {
 	case a.PID == 0 && a.NoRoom:
 		return topology.Cause{
-			Kind: topology.CauseNoWorker, Detail: l.subscriber + " has no free worker for it",
+			Kind: topology.CauseNoWorker, Detail: l.subscriber + " has no free worker process to run the apply worker",
 			Remedy: "raise max_worker_processes and max_logical_replication_workers on " + l.subscriber + ", and restart the server",
 		}
 	case a.Wait == "SyncRep":
 		return topology.Cause{
 			Kind: topology.CauseStandby, Detail: "the apply worker waits for a synchronous standby of " + l.subscriber,
-			Remedy: "start the standby, or take it out of synchronous_standby_names on " + l.subscriber,
+			Remedy: "start the standby, or remove it from synchronous_standby_names on " + l.subscriber,
 		}
 	case a.Overdue, a.PID != 0 && a.Rest == engine.Working && (a.Open || b.sender.PID != 0):
 		return hung(topology.CauseWorkerHung, "apply worker", l.subscriber, a.PID)
 	case b.sender.PID != 0:
 		return topology.Cause{
-			Kind: topology.CauseNoRoute, Detail: fmt.Sprintf("what %s sends does not arrive at %s", l.provider, l.subscriber),
+			Kind: topology.CauseNoRoute, Detail: fmt.Sprintf("the data that %s sends does not arrive at %s", l.provider, l.subscriber),
 			Remedy: fmt.Sprintf("check the network between %s and %s", l.provider, l.subscriber),
 		}
 	}

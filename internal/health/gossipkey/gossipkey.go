@@ -7,7 +7,7 @@ import (
 )
 
 // Remedy is what operators are told.
-const Remedy = "give all hosts the same file of gossip.keys"
+const Remedy = "install the same gossip.keys file on all hosts"
 
 // Differs reports whether gossip that was refused for that reason, so long ago, shows that the keys differ now.
 func Differs(reason string, age time.Duration) bool {

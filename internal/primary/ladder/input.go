@@ -81,7 +81,7 @@ func (in Input) indispensable(node string) string {
 	}) {
 		return ""
 	}
-	return "no other node could take over from " + in.Primary + " with all the commits that it has"
+	return "no other node could replace the primary " + in.Primary + " without losing commits that " + node + " has received"
 }
 
 // begun returns the node whose rebuild is unfinished; empty if there is none.

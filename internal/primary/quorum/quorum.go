@@ -10,7 +10,7 @@ import (
 )
 
 // NativeOnly is the reason why Healer does not manage the setting when an extension does the replication.
-const NativeOnly = "it is offered only with PostgreSQL's own replication"
+const NativeOnly = "quorum commit requires PostgreSQL's built-in logical replication"
 
 // link is a peer that can confirm a node's commits.
 type link struct {
@@ -178,7 +178,8 @@ func Awaited(last topology.Quorum, lost string, obs topology.Observation) string
 	for _, q := range candidates {
 		if unread := Unread(q, lost, obs); len(unread) > 0 {
 			slices.Sort(unread)
-			return fmt.Sprintf("commits that %s has acknowledged may be only on %s, of which %d must be read and fenced%s",
+			return fmt.Sprintf("commits that %s acknowledged may exist only on %s; "+
+				"Healer must first reach %d of those nodes and stop their replication from %[1]s%[4]s",
 				lost, strings.Join(unread, ", "), max(len(unread)-q.Needed+1, 1), unapplied(unread, lost, obs))
 		}
 	}
@@ -212,7 +213,7 @@ func lacking(n topology.NodeState, obs topology.Observation, flows topology.Flow
 		case l.slot.Name == "":
 			missing = append(missing, l.peer+" has no replication slot")
 		case flow.State.Stopped():
-			missing = append(missing, "the link to "+l.peer+" has stopped")
+			missing = append(missing, "replication to "+l.peer+" has stopped")
 		case !l.guessed && !sub.Enabled && (!sub.TakenOver() || sub.Relayed()):
 			missing = append(missing, "the subscription of "+l.peer+" is disabled")
 		}
@@ -220,5 +221,5 @@ func lacking(n topology.NodeState, obs topology.Observation, flows topology.Flow
 	if subscriptions := len(q.Members) - len(missing); subscriptions >= q.Needed || subscriptions+receivers >= 2*q.Needed-1 {
 		return ""
 	}
-	return fmt.Sprintf("its commits wait for %d of %s, but %s", q.Needed, strings.Join(q.Members, ", "), strings.Join(missing, " and "))
+	return fmt.Sprintf("its commits need confirmation from %d of %s, but %s", q.Needed, strings.Join(q.Members, ", "), strings.Join(missing, " and "))
 }

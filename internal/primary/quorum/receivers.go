@@ -67,5 +67,5 @@ func unapplied(nodes []string, lost string, obs topology.Observation) string {
 	if len(storing) == 0 {
 		return ""
 	}
-	return " (the agent of " + strings.Join(storing, ", ") + " must apply its store)"
+	return " (the agent of " + strings.Join(storing, ", ") + " must apply the commits that it has stored on disk)"
 }

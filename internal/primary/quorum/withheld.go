@@ -18,9 +18,9 @@ func Withheld(n topology.NodeState, peer string, obs topology.Observation) strin
 	_, fenced := n.FenceOf(peer)
 	switch {
 	case fenced && term.WasDeposed(obs, peer):
-		return "the unsent transactions of the old primary " + peer + " are not undone yet"
+		return "the unreplicated transactions of the old primary " + peer + " have not been undone yet"
 	case term.WasBehind(obs, peer):
-		return peer + " was behind when the primary changed"
+		return peer + " was lagging when the primary changed"
 	}
 	return ""
 }

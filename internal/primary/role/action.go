@@ -14,7 +14,7 @@ type Kind string
 // Actions of these kinds take time, and each must get a Result. All can be repeated.
 const (
 	// Observe reads the mesh. The observation arrives as Input.World.
-	Observe Kind = "read the nodes"
+	Observe Kind = "query the nodes"
 	// RecordTerm stores Term on Node.
 	RecordTerm Kind = "record the new primary on a server"
 	// SetReadOnly succeeds once new sessions on Node are read-only, and says whether it WasWritable.
@@ -31,11 +31,11 @@ const (
 	// Rollbacks.
 	TestDisk Kind = "test the tablespaces"
 	// EndSessions ends the sessions of clients on Node.
-	EndSessions Kind = "end the sessions of clients"
+	EndSessions Kind = "terminate the client sessions"
 	// ReadSessions returns the Sessions of the own server, with the writers that began Before that time on its clock.
-	ReadSessions Kind = "read the sessions of clients"
+	ReadSessions Kind = "list the client sessions"
 	// EndMigrations ends the sessions on the own server whose schema change waits for confirmation.
-	EndMigrations Kind = "end the sessions of unconfirmed migrations"
+	EndMigrations Kind = "terminate the sessions of unconfirmed migrations"
 	// Fence disables the subscriptions in Links, once they have applied what they have received.
 	Fence Kind = "disable the subscriptions to the old primary"
 	// AwaitApplied waits until the Subscribers have applied what Nodes had committed when the wait began.
@@ -43,14 +43,14 @@ const (
 	// AwaitSchema waits until the schema changes of Nodes have reached the other nodes. A successor also takes the latest roles.
 	AwaitSchema Kind = "wait for a schema change"
 	// FollowSequences reads the sequences of the primary, Node.
-	FollowSequences Kind = "follow the sequences of the primary"
+	FollowSequences Kind = "read the sequence values of the primary"
 	// TakeSequences advances the own sequences past those of the live predecessors in Nodes, and of the Lost ones.
 	TakeSequences Kind = "advance the sequences"
 	// Mark creates Marks and holds Links. It fails while one of Nodes is rejoining, because that rejoin may
 	// have looked for marks already. It returns the Nodes on which a mark is missing.
-	Mark Kind = "mark the end of the old primary's term"
+	Mark Kind = "record the last transaction of the old primary"
 	// Unmark removes Marks, and then releases the held Links.
-	Unmark Kind = "remove the marks of an earlier term"
+	Unmark Kind = "remove the records of an earlier change of primary"
 	// SetStandbyNames sets the own server's synchronous_standby_names to Text. Nodes are the names that it lists now, and that
 	// are no subscriptions of the mesh.
 	SetStandbyNames Kind = "set synchronous_standby_names"
@@ -61,14 +61,14 @@ const (
 	// Receive stores and confirms what the provider of the own subscription in Links commits, until it is cancelled or fails.
 	Receive Kind = "store the primary's commits"
 	// ApplyStored applies the stores of the own, fenced subscription in Links, and removes their marks.
-	ApplyStored Kind = "apply the commits that it has confirmed"
+	ApplyStored Kind = "apply the commits that it has stored on disk"
 	// RetireStores removes the marks of the stores in Links. For a store of the own node's commits, it first makes sure that its
 	// receiver is gone, and waits until the subscription has confirmed all that was committed until then.
-	RetireStores Kind = "remove the mark of a store"
+	RetireStores Kind = "remove the server's record of commits stored on disk"
 	// RemoveStores deletes the agent's stores that have no mark.
-	RemoveStores Kind = "remove old stores"
+	RemoveStores Kind = "remove old files of stored commits"
 	// FreeSenders ends the wait of a commit on the own server that holds a lock which the walsenders need.
-	FreeSenders Kind = "end a commit's wait that blocks replication"
+	FreeSenders Kind = "terminate a waiting commit that blocks replication"
 	// SaveCaughtUp stores that Server has caught up, for Saved.
 	SaveCaughtUp Kind = "save whether the node has caught up"
 )
@@ -79,7 +79,7 @@ const (
 	Serve              Kind = "serve"
 	Withdraw           Kind = "withdraw"
 	Yield              Kind = "yield"
-	ForgetPredecessors Kind = "forget the predecessors"
+	ForgetPredecessors Kind = "forget the previous primaries"
 	// Announce says that the primary of Term has begun to serve, in place of Node.
 	Announce Kind = "announce"
 	// Cancel ends the action with that ID early. It still gets a Result.

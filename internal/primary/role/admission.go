@@ -50,7 +50,7 @@ func (s *step) refusal() string {
 	case connect.Crowded && (crowded.IsZero() || connect.began.Sub(crowded) < refusedFor):
 		return ""
 	case connect.Err != nil && !connect.stuck() && connect.began.Sub(connect.failingSince) >= refusedFor:
-		return "its server opens no new session"
+		return "its server does not accept new connections"
 	}
 	return cmp.Or(connect.Why, s.task(TestDisk, "").Why)
 }
@@ -66,7 +66,7 @@ func (s *step) testSettings() {
 	case open.stuck():
 		s.writable.unswitched = "its server stays read-only (read_only_unset)"
 	case names.stuck() && s.quorumRequired() && !s.listsOnlyConfirmers():
-		s.writable.unswitched = "a reload does not change its synchronous_standby_names (quorum_unset)"
+		s.writable.unswitched = "its synchronous_standby_names does not change on a configuration reload (quorum_unset)"
 	default:
 		s.writable.unswitched = ""
 	}

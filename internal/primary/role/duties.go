@@ -99,7 +99,7 @@ func (s *step) closed(node string, since time.Time) string {
 		return ""
 	}
 	ended := s.ensure(s.task(EndSessions, node), had, Action{Node: node, Limit: s.Policy.Drain})
-	return unless(ended, "the sessions of clients on "+node+" are being ended")
+	return unless(ended, "the client sessions on "+node+" are being terminated")
 }
 
 // closeOwnServer is needed although a successor closes its predecessor, because it may be unable to reach this server.

@@ -18,7 +18,7 @@ const (
 	// clients. It is short, because such sessions may belong to clients that write on any node.
 	quietLimit = 400 * time.Millisecond
 
-	handingOver = "it is handing the role over"
+	handingOver = "it is handing the primary role over to another node"
 )
 
 // handover is the state of a node that gives the role away. It outlasts a lapse of the lease.
@@ -109,7 +109,7 @@ func (s *step) giveUp(code, remedy, cause string) string {
 func (s *step) schemaReplicated(since time.Time) string {
 	t := s.task(AwaitSchema, "handover")
 	if t.triedSince(since) && t.Err != nil {
-		return s.giveUp("successor_behind", "try again when `healer status` no longer shows it", "a schema change is still being carried to the other nodes")
+		return s.giveUp("successor_behind", "try again when `healer status` no longer shows the schema change", "a schema change is still being replicated to the other nodes")
 	}
 	return unless(!s.hasClients() || s.ensure(t, since, Action{Nodes: []string{s.node}, Limit: s.Policy.HandoverSchemaWait}), handingOver)
 }
@@ -124,7 +124,7 @@ func (s *step) successorKeepsUp(since time.Time) string {
 	case h.request == nil:
 		h.to = cmp.Or(primary.Ahead(s.World, h.to, []string{s.node}, without(s.View.Fit, s.node)), h.to)
 	}
-	return s.giveUp("successor_behind", "see what holds up the replication with `healer status`, or name another node",
+	return s.giveUp("successor_behind", "run `healer status` to see why replication is lagging, or name another node",
 		fmt.Sprintf("%s has not caught up within %s (%v)", h.to, lagLimit, t.Err))
 }
 
@@ -145,13 +145,13 @@ func (s *step) preparedEnded(since time.Time) string {
 		s.keep(t, since, retrySoonest, Action{Limit: nodeLimit})
 		return handingOver
 	case h.prepared == nil:
-		return s.giveUp("clients_remain", "try again", "the sessions on "+s.node+" cannot be read")
+		return s.giveUp("clients_remain", "try again", "the sessions on "+s.node+" cannot be listed")
 	}
 	return s.giveUp("clients_remain", "end them with COMMIT PREPARED or ROLLBACK PREPARED, and try again", stillPrepared(*h.prepared))
 }
 
 func stillPrepared(gids []string) string {
-	return fmt.Sprintf("no other node could commit the prepared transactions %q", gids)
+	return fmt.Sprintf("the prepared transactions %q are still open and cannot be committed on another node", gids)
 }
 
 // withdrawn stops serving, and waits until the server is read-only or every load balancer has asked again.
@@ -172,7 +172,7 @@ func (s *step) withdrawn(since time.Time) string {
 	case t.succeededSince(since):
 		return ""
 	case overdue || t.triedSince(since) && t.stuck():
-		return s.giveUp("read_only_unset", "see `healer doctor`", fmt.Sprintf("the server is not read-only (%v)", cmp.Or(t.Err, errors.New("it does not answer"))))
+		return s.giveUp("read_only_unset", "see `healer doctor`", fmt.Sprintf("the server could not be made read-only (%v)", cmp.Or(t.Err, errors.New("it does not answer"))))
 	}
 	return handingOver
 }
@@ -181,7 +181,7 @@ func (s *step) withdrawn(since time.Time) string {
 // will end them.
 func (s *step) drained(since time.Time) string {
 	h, t := s.handover, s.task(ReadSessions, "drain")
-	remain := "the sessions on " + s.node + " cannot be read"
+	remain := "the sessions on " + s.node + " cannot be listed"
 	if t.succeededSince(since) {
 		if h.toldAt.IsZero() {
 			h.toldAt = t.Sessions.Now
@@ -210,7 +210,7 @@ func (s *step) remainingClients(got Sessions) string {
 	case len(got.Prepared) > 0:
 		return stillPrepared(got.Prepared)
 	}
-	return unless(!got.Busy && waited > 0 || allTold && waited >= quiet, "a load balancer has not asked again, and clients are still busy")
+	return unless(!got.Busy && waited > 0 || allTold && waited >= quiet, "clients are still active, and a load balancer has not repeated its health check")
 }
 
 // leaves reports whether the primary hands over because its agent stops. It does not if nobody would notice that the agent is

@@ -26,7 +26,7 @@ func (s *step) report() {
 	if why := s.refusal(); why != "" && s.Probes.Unwell == "" {
 		a.Findings = append(a.Findings, topology.Finding{
 			Code: "writes_refused", Blocking: s.tenure != nil,
-			Detail: fmt.Sprintf("%s takes no writes: %s", s.node, why), Remedy: "remove the cause: the node is writable again some seconds later",
+			Detail: fmt.Sprintf("%s does not accept writes: %s", s.node, why), Remedy: "fix the cause: the node becomes writable a few seconds later",
 		})
 	}
 }
@@ -62,22 +62,24 @@ func (s *step) whyNoPrimary() (why, remedy string) {
 	switch v := s.View; {
 	case v.Stage == election.Serving:
 	case v.Stage == election.Elected && v.Why != "" && s.awaitedStore() != "" && HealingHeldUp(s.World.Orders) == "":
-		return v.Node + " is elected, but " + v.Why, "start " + s.awaitedStore() + ", or let the agents apply their stores; to give up those commits: " + forceCommand(v.Node)
+		return v.Node + " is elected primary, but " + v.Why, "start " + s.awaitedStore() + ", or wait until the agents have applied " +
+			"the commits that they stored on disk; to give up those commits: " + forceCommand(v.Node)
 	case v.Stage == election.Elected && v.Why != "":
-		return v.Node + " is elected, but " + v.Why,
-			cmp.Or(HealingHeldUp(s.World.Orders), "wait, or mend what the status shows") + "; if it waits for transactions that you can give up: " + forceCommand(v.Node)
+		return v.Node + " is elected primary, but " + v.Why,
+			cmp.Or(HealingHeldUp(s.World.Orders), "wait, or fix the problems that healer status shows") + "; if the node is waiting " +
+				"for transactions that you can afford to lose: " + forceCommand(v.Node)
 	case v.Stage == election.Elected:
-		return v.Node + " is elected, and takes over", "wait a moment"
+		return v.Node + " is elected primary and is taking over", "wait a moment"
 	case v.Voters < v.Needed:
 		remedy = "start or upgrade the other agents"
 		if s.Policy.Members == 2 {
 			remedy = "start or upgrade the other agent; two nodes need a witness to have a primary while one is down"
 		}
-		return fmt.Sprintf("%d of %d members vote, %d needed", v.Voters, s.Policy.Members, v.Needed), remedy
+		return fmt.Sprintf("only %d of %d agents are voting, and an election needs %d", v.Voters, s.Policy.Members, v.Needed), remedy
 	case len(v.Fit) == 0:
 		return s.whyNoneWritable()
 	case s.VoteUnsaved:
-		return "the agent of " + s.node + " cannot save its vote", "see that the agent can write to its data directory"
+		return "the agent of " + s.node + " cannot save its vote", "check that the agent can write to its data directory"
 	}
 	return "an election is under way", "wait a few seconds"
 }
@@ -88,9 +90,9 @@ func forceCommand(node string) string { return "healer switchover --to " + node 
 func HealingHeldUp(orders planner.Orders) string {
 	switch {
 	case len(orders.Paused) > 0:
-		return "healing is paused, so no node is helped to catch up: healer resume"
+		return "Healer is paused, so it does not help any node to catch up: healer resume"
 	case orders.Policy.Mode == planner.ModeAdvise || orders.Policy.Mode == planner.ModeObserve:
-		return "approve or run the plans that the status shows"
+		return "approve or run the plans that healer status shows"
 	}
 	return ""
 }
@@ -104,7 +106,7 @@ func (s *step) whyNoneWritable() (why, remedy string) {
 	last := s.View.Served.Node
 	if slices.Contains(s.World.Lost(), last) && HealingHeldUp(s.World.Orders) == "" {
 		if unread := s.unreadConfirmers([]string{last}); unread != "" {
-			return none + ", and " + unread, "bring back one of those nodes; to go on without: docs/quorum.md#go-on-without-a-quorum"
+			return none + ", and " + unread, "bring back one of those nodes; to continue without them: docs/quorum.md#go-on-without-a-quorum"
 		}
 	}
 	why = none

@@ -57,7 +57,7 @@ func (s *step) settle(r *request) bool {
 	case !r.accepted || r.handing:
 		return false
 	case v.Stage == election.Serving && v.Node != r.To:
-		r.Err = refuse("successor_behind", "see `healer status`", "%s has not taken the role: the primary is %s", r.To, v.Node)
+		r.Err = refuse("successor_behind", "see `healer status`", "%s did not become the primary: the primary is %s", r.To, v.Node)
 	case v.Stage == election.Serving:
 	case !overdue:
 		return false
@@ -92,7 +92,7 @@ func (s *step) consider(r *request) bool {
 	case r.accepted:
 		return false
 	case s.tenure == nil && v.Node != "":
-		r.Err = refuse("agent_elsewhere", "ask the agent of "+v.Node, "%s has the role of the primary", v.Node)
+		r.Err = refuse("agent_elsewhere", "send the request to the agent of "+v.Node, "%s is the elected primary", v.Node)
 	case s.tenure == nil:
 		r.Err = refuse("agent_elsewhere", remedy, "there is no primary: %s", why)
 	case r.To == s.node:
@@ -110,7 +110,7 @@ func (s *step) switchOver(r *request) (final bool) {
 		s.reached(s.Now.Add(retrySoonest))
 		return false
 	case to == "" && r.To != "":
-		r.Err = refuse("not_writable", "ask its agent why: GET /writable", "%s is not writable, or its agent takes no part in the election", r.To)
+		r.Err = refuse("not_writable", "GET /writable on that node's agent shows the reason", "%s is not writable, or its agent is not taking part in the election", r.To)
 	case to == "":
 		r.Err = refuse("not_writable", "see `healer status`", "no other node is writable")
 	case r.DryRun:
@@ -150,7 +150,7 @@ func (s *step) mayLose() string {
 		origins = s.tenure.predecessors
 	}
 	if s.stranded() {
-		return "all that was committed after " + s.node + " was deposed or fell behind, unless it has received it since"
+		return "everything committed since " + s.node + " was replaced as primary or fell behind, except what it has received since"
 	}
 	return cmp.Or(s.unreadConfirmers(s.lostAmong(origins)), primary.Lacks(s.World, s.node, origins).Why)
 }

@@ -97,7 +97,7 @@ func (s *step) whyNotServing() string {
 // termRecorded does not interrupt a primary that already serves when the first load balancer appears. Clients wait only for as many
 // servers as their commits will; the others get the record meanwhile.
 func (s *step) termRecorded(since time.Time) string {
-	const why = "it is recording its term on the servers"
+	const why = "it is recording on the servers that it is the new primary"
 	if !s.endsTerms() || s.tenure.recorded {
 		return ""
 	}
@@ -169,7 +169,7 @@ func (s *step) serverWritable(since time.Time) string {
 // admitsClients is met by a duty.
 func (s *step) admitsClients(time.Time) string {
 	if s.hasClients() && !s.tenure.served && !s.task(Connect, "").triedSince(s.tenure.wonAt) {
-		return "it is testing a new session"
+		return "it is testing whether its server accepts new connections"
 	}
 	return s.refusal()
 }

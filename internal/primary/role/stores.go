@@ -114,7 +114,7 @@ func (s *step) ownStoresApplied(time.Time) string {
 		sub, _ := s.own.From(old)
 		_, fenced := s.own.FenceOf(old)
 		if t := s.task(ApplyStored, old); fenced && len(sub.Stores) > 0 && s.storesCount(old) && !s.replaying(old) && !t.stuck() {
-			return "it is applying the commits that its agent has confirmed to " + old
+			return "it is applying the commits from " + old + " that its agent has stored on disk"
 		}
 	}
 	return ""

@@ -59,10 +59,10 @@ func (s *step) wasLatestPrimary() bool {
 func (s *step) whyStranded() (why, remedy string) {
 	obs, up := s.World.Observation, s.reachable()
 	awaited := slices.DeleteFunc(without(obs.Names(), up...), func(n string) bool { return term.Unverified(obs, n) })
-	why = fmt.Sprintf("only %s can be reached, and each was deposed or behind when the primary changed", strings.Join(up, ", "))
-	remedy = cmp.Or(HealingHeldUp(s.World.Orders), "wait for their comparison")
+	why = fmt.Sprintf("only %s can be reached, and each of them is a replaced primary or was lagging when the primary changed", strings.Join(up, ", "))
+	remedy = cmp.Or(HealingHeldUp(s.World.Orders), "wait until their rows have been compared")
 	if len(awaited) > 0 {
-		remedy = "start " + strings.Join(awaited, " or ") + ", which went on without them"
+		remedy = "start " + strings.Join(awaited, " or ") + ", which may have later transactions"
 	}
-	return why, remedy + "; to go on without those transactions: " + forceCommand(cmp.Or(primary.Ahead(s.World, up[0], awaited, up), up[0]))
+	return why, remedy + "; to continue without the missing transactions: " + forceCommand(cmp.Or(primary.Ahead(s.World, up[0], awaited, up), up[0]))
 }

@@ -16,7 +16,7 @@ import (
 // that time out.
 const balancersLimit = 5 * time.Second
 
-const beingRead = "it is reading the other nodes"
+const beingRead = "it is checking the state of the other nodes"
 
 // takeoverTable has the conditions under which an elected node begins to serve. A switchover, a failover, maintenance and the
 // shutdown of an agent all lead here.
@@ -166,7 +166,7 @@ func (s *step) hasSchema(since time.Time) string {
 	if !s.reached(since.Add(checkEvery)) {
 		return beingRead
 	}
-	return "a schema change is still being carried to it"
+	return "a schema change is still being replicated to it"
 }
 
 func (s *step) hasLiveTransactions(since time.Time) string {
@@ -183,7 +183,7 @@ func (s *step) applied(t *task, origins []string, since time.Time) string {
 	if len(origins) == 0 || s.ensure(t, since, Action{Nodes: origins, Subscribers: []string{s.node}}) {
 		return ""
 	}
-	return s.node + " has not applied all that " + strings.Join(origins, " and ") + " wrote" + t.code(since)
+	return s.node + " has not yet applied all transactions from " + strings.Join(origins, " and ") + t.code(since)
 }
 
 // readAgain is needed because the nodes are not read at one instant, and because a wait for replication also ends at a fence.
@@ -207,7 +207,7 @@ func (s *step) confirmersLevel(time.Time) string {
 	if len(behind) < missing {
 		behind = append(behind, s.tenure.lost...)
 	}
-	return fmt.Sprintf("%d of %s must catch up with the old primary to confirm its commits", missing, strings.Join(behind, ", "))
+	return fmt.Sprintf("%d of %s must first catch up with the old primary, in order to confirm the new primary's commits", missing, strings.Join(behind, ", "))
 }
 
 // confirmersNeeded is how many other nodes must have each commit, and each mark of a takeover.
@@ -239,7 +239,7 @@ func (s *step) termsEnded(since time.Time) string {
 		return s.tenure.forced || !s.observed(old).Reachable || term.WasDeposed(s.World.Observation, old)
 	})
 	done := len(marks) == 0 && t.running == 0 || s.ensure(t, since, Action{Marks: marks, Links: holds, Nodes: returned, Limit: nodeLimit})
-	return unless(done && s.readSince(t.ended), "it is marking the end of the old primary's term"+t.code(since))
+	return unless(done && s.readSince(t.ended), "it is recording the last transaction of the old primary"+t.code(since))
 }
 
 // storedOnEnough reports whether a mark on those nodes is as safe as a commit of this node.

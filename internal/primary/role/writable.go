@@ -91,7 +91,7 @@ func (s *step) setCaughtUp(server topology.Identity) {
 
 func (s *step) whyApart() string {
 	w := &s.writable
-	outside := cmp.Or(unless(w.recalled, "the mesh has not been observed yet"), s.reading.outside)
+	outside := cmp.Or(unless(w.recalled, "its agent has not read the state of the cluster yet"), s.reading.outside)
 	if outside != "" || s.Probes.Absent {
 		s.setCaughtUp(topology.Identity{})
 	}
@@ -137,7 +137,7 @@ func (s *step) providers() []string {
 
 // whyNoQuorum says why commits on this node would block, or would not wait although they must.
 func (s *step) whyNoQuorum() string {
-	const notSet = "no other node is set to confirm its commits yet"
+	const notSet = "its synchronous_standby_names does not list another node yet"
 	if s.quorumRequired() && !s.reading.waits {
 		// A primary that serves keeps its clients if the setting can be made at once.
 		aboutToBeSet := s.tenure != nil && s.tenure.served && s.task(SetStandbyNames, "").Err == nil && s.confirmersNeeded() > 0

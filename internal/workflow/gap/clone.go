@@ -35,26 +35,26 @@ func (r *Replayer) safePoint(p planner.Plan, l *Laggard) (topology.LSN, bool) {
 func (r *Replayer) Advanced(ctx context.Context, p planner.Plan, l *Laggard) (done bool, evidence string, err error) {
 	safe, known := r.safePoint(p, l)
 	if !known {
-		return true, "no position nearer to the gap is known: the filter by origin LSN decides", nil
+		return true, "the slot is not advanced, because no later safe LSN is known; transactions that were already applied are skipped by origin LSN", nil
 	}
 	slot, ok, err := r.Clone(ctx, l)
 	if err != nil || !ok || slot.Confirmed < safe {
 		return false, "", err
 	}
-	return true, fmt.Sprintf("clone at %s, the gap begins behind %s", slot.Confirmed, safe), nil
+	return true, fmt.Sprintf("the copied slot is at %s, and the missing transactions begin after %s", slot.Confirmed, safe), nil
 }
 
 // Advance moves the clone to the newest LSN known to lie before the gap.
 func (r *Replayer) Advance(ctx context.Context, p planner.Plan, l *Laggard) (executor.Result, error) {
 	safe, known := r.safePoint(p, l)
 	if !known {
-		return executor.Result{Evidence: "no position nearer to the gap is known"}, nil
+		return executor.Result{Evidence: "the slot is not advanced, because no later safe LSN is known"}, nil
 	}
 	at, err := r.engine.AdvanceSlot(ctx, l.Source, l.Clone, safe)
 	if err != nil {
 		return executor.Result{}, err
 	}
-	return executor.Result{Evidence: fmt.Sprintf("clone advanced to %s", at)}, nil
+	return executor.Result{Evidence: fmt.Sprintf("copied slot advanced to %s", at)}, nil
 }
 
 // Released reports whether neither the clone on s.Node nor the gap mark on s.Target is left. A gap mark is the record on a server
@@ -76,7 +76,7 @@ func (r *Replayer) Released(ctx context.Context, p planner.Plan, s planner.Step)
 			return false, "", nil
 		}
 	}
-	return true, "no clone and no gap mark is left", nil
+	return true, "the copied slot and the record of the unfinished recovery are already removed", nil
 }
 
 // Release drops the clone on s.Node, and then removes the gap mark on s.Target if that is a survivor. The mark goes last,
@@ -86,12 +86,12 @@ func (r *Replayer) Release(ctx context.Context, p planner.Plan, s planner.Step) 
 	if err != nil {
 		return executor.Result{}, err
 	}
-	evidence := "there was no clone"
+	evidence := "there was no copied slot"
 	if slot, ok := source.Slot(topology.SlotClone, s.Target, p.Node); ok {
 		if err := r.engine.DropSlot(ctx, s.Node, slot.Name); err != nil {
 			return executor.Result{}, err
 		}
-		evidence = "clone " + slot.Name + " dropped"
+		evidence = "copied slot " + slot.Name + " dropped"
 	}
 	if !slices.Contains(p.Survivors, s.Target) {
 		return executor.Result{Evidence: evidence}, nil
@@ -104,5 +104,5 @@ func (r *Replayer) Release(ctx context.Context, p planner.Plan, s planner.Step) 
 	if err := r.engine.UnmarkGap(ctx, s.Target, p.Node, max(p.Watermark, seen.To)); err != nil {
 		return executor.Result{}, err
 	}
-	return executor.Result{Evidence: evidence + ", gap mark removed"}, nil
+	return executor.Result{Evidence: evidence + ", record of the unfinished recovery removed"}, nil
 }

@@ -59,7 +59,7 @@ func (r *Replayer) applyMessage(ctx context.Context, p planner.Plan, l *Laggard,
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "message_in_gap", Node: l.Target,
 		Hint: fmt.Sprintf("on %s: %s SELECT pg_replication_origin_create('%s'); and run the recovery again", l.Target, by, mark),
-		Err:  fmt.Errorf("transaction %s of %s sent a message that is not carried over: %s", lsn, p.Node, c.Stop),
+		Err:  fmt.Errorf("transaction %s from %s contains a queued message that Healer cannot replay: %s", lsn, p.Node, c.Stop),
 	}
 }
 
@@ -74,12 +74,12 @@ func (r *Replayer) applyDDL(ctx context.Context, p planner.Plan, l *Laggard, c e
 	sql := "BEGIN; " + ddlLockTimeout + "; " + c.Paste +
 		"; SELECT pg_catalog.pg_replication_origin_create(" + postgres.Literal(mark) + "); COMMIT"
 	if err := r.command(ctx, l.Target, sql); err != nil {
-		return postgres.Wrap(l.Target, fmt.Errorf("DDL of the gap of %s: %w", p.Node, err))
+		return postgres.Wrap(l.Target, fmt.Errorf("replay a DDL statement from %s: %w", p.Node, err))
 	}
-	r.Log.Info("DDL of the gap is done on the laggard", "node", l.Target, "of", p.Node, "what", c.Stop)
+	r.Log.Info("replayed a DDL statement of the failed node on a node that had missed it", "node", l.Target, "of", p.Node, "what", c.Stop)
 	return &topology.Fault{
-		Class: topology.Transient, Code: "ddl_applied", Node: l.Target, Hint: "it goes on by itself",
-		Err: fmt.Errorf("a table of %s was changed as %s had changed it", l.Target, p.Node),
+		Class: topology.Transient, Code: "ddl_applied", Node: l.Target, Hint: "no action needed",
+		Err: fmt.Errorf("the replay on %s must restart, because it has just applied a DDL statement from %s", l.Target, p.Node),
 	}
 }
 

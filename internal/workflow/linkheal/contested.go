@@ -52,7 +52,7 @@ func (s *attempt) confirm(ctx context.Context) error {
 		}
 	}
 	if err != nil && s.stopped() == nil && ctx.Err() == nil {
-		s.Log.Warn("the rows of resolved duplicates are compared later", "error", err)
+		s.Log.Warn("cannot compare the rows of resolved duplicates now; they will be compared later", "error", err)
 	}
 	return ctx.Err()
 }
@@ -65,7 +65,7 @@ func (s *attempt) resolveMarked(ctx context.Context, barrier bykey.Barrier) {
 	}
 	s.unresolved = s.marked.resolve(ctx, barrier)
 	if s.unresolved != nil && ctx.Err() == nil {
-		s.Log.Warn("marked duplicates are settled later", "error", s.unresolved)
+		s.Log.Warn("cannot resolve the recorded duplicate rows now; they will be resolved later", "error", s.unresolved)
 	}
 }
 
@@ -114,7 +114,7 @@ func (s *attempt) exchange(ctx context.Context) error {
 		}
 		for _, l := range blocked {
 			if s.options.Only != "" && l.To != s.options.Only {
-				return fmt.Errorf("link %s -> %s has stopped at a duplicate too", l.From, l.To)
+				return fmt.Errorf("link %s -> %s has also stopped at a duplicate key", l.From, l.To)
 			}
 			if err := s.takeOver(ctx, l.Pair, l.Subscription); err != nil {
 				return err

@@ -38,7 +38,7 @@ func (r Finder) Duplicate(ctx context.Context, obs topology.Observation, f topol
 	}
 	return topology.Cause{
 		Kind: topology.CauseDuplicateKey, Table: d.Table.String(), Key: d.Value, Constraint: d.Index, LSN: d.LSN,
-		Detail: fmt.Sprintf("%s already has a row of %s with %s", n.Name, d.Table, d.Value), Remedy: "healer link heal --dry-run",
+		Detail: fmt.Sprintf("%s already has a row in table %s with %s", n.Name, d.Table, d.Value), Remedy: "healer link heal --dry-run",
 	}, true
 }
 
@@ -52,7 +52,7 @@ func (r Finder) Outdated(ctx context.Context, obs topology.Observation, f topolo
 	sub, _ := n.From(f.Provider)
 	c, err := r.resolver.outdated(ctx, obs, n.Name, sub)
 	if err != nil {
-		r.log.Debug("cannot look for changes in an old shape", "node", n.Name, "subscription", sub.Name, "error", err)
+		r.log.Debug("cannot look for changes that were written for an older table definition", "node", n.Name, "subscription", sub.Name, "error", err)
 	}
 	return c, err == nil && c.Kind != ""
 }

@@ -162,9 +162,9 @@ func (m *marked) judge(ctx context.Context, rows []topology.Duplicate) ([]duplic
 	refused, err := m.writer.Rehearse(ctx, fresh)
 	for i, v := range verdicts {
 		if why := refused[v.ID()]; why != nil {
-			verdicts[i].Outcome, verdicts[i].Why, verdicts[i].Since = duplicate.Ask, "they cannot be merged: "+why.Error(), 0
+			verdicts[i].Outcome, verdicts[i].Why, verdicts[i].Since = duplicate.Ask, "the two rows cannot be merged: "+why.Error(), 0
 		} else if _, fits := mark.Duplicate(m.database(), v.Duplicate); !fits {
-			verdicts[i].Outcome, verdicts[i].Why = duplicate.Ask, "the values that other rows refer to are too long to merge them"
+			verdicts[i].Outcome, verdicts[i].Why = duplicate.Ask, "the two rows cannot be merged, because the key values that other rows reference are too long"
 			verdicts[i].Referenced, verdicts[i].Since = nil, 0
 		}
 	}
@@ -237,7 +237,7 @@ func (m *marked) conclude(ctx context.Context, verdicts []duplicate.Verdict, ref
 		switch why := refused[v.ID()]; {
 		case why != nil:
 			m.refused = &topology.Fault{
-				Code: "duplicate_undecided", Hint: "remove the cause, and run healer link heal", Err: fmt.Errorf("%s, and cannot be settled: %w", d, why),
+				Code: "duplicate_undecided", Hint: "fix the cause, and run healer link heal", Err: fmt.Errorf("%s, and Healer cannot resolve this: %w", d, why),
 			}
 			continue
 		case v.Outcome == duplicate.Ask:

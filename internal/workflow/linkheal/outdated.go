@@ -103,13 +103,14 @@ func unmatched(ctx context.Context, conn *pgconn.PgConn, c *wal.Change) (topolog
 	}
 	return topology.Cause{
 		Kind: topology.CauseSchema, Table: c.Rel.Table.String(), LSN: c.Tx.CommitLSN, Remedy: "healer schema sync --dry-run; then give the table a primary key",
-		Detail: fmt.Sprintf("an apply worker cannot find rows of %s: it has no key, and a column of a type without equality, such as json", c.Rel.Table),
+		Detail: fmt.Sprintf("the apply worker cannot look up rows of table %s: it has no primary key, "+
+			"and has a column whose type has no equality operator, such as json", c.Rel.Table),
 	}, nil
 }
 
 func outdatedCause(provider string, table topology.TableName, at topology.LSN) topology.Cause {
 	return topology.Cause{
 		Kind: topology.CauseSchema, Table: table.String(), LSN: at, Remedy: "healer schema sync --dry-run",
-		Detail: fmt.Sprintf("%s has altered or dropped %s since it wrote changes of it that are still to be applied", provider, table),
+		Detail: fmt.Sprintf("%s altered or dropped table %s before the subscriber had applied all earlier changes to it", provider, table),
 	}
 }

@@ -79,15 +79,15 @@ func recordCause(n topology.NodeState, provider string, record journal.Record, f
 	node := n.Name
 	c := topology.Cause{
 		Kind: topology.CauseApplyError, Table: record.Table,
-		Detail: fmt.Sprintf("%s cannot make a schema change of %s (SQLSTATE %s): %s", node, provider, failure.Code(), record),
-		Remedy: fmt.Sprintf("%s; the PostgreSQL log of %s has the error. To do without this statement, run there: %s", failure.Remedy(node), node, record.Skip()),
+		Detail: fmt.Sprintf("%s cannot apply a schema change from %s (SQLSTATE %s): %s", node, provider, failure.Code(), record),
+		Remedy: fmt.Sprintf("%s; the PostgreSQL log of %s has the error. To skip this statement, run there: %s", failure.Remedy(node), node, record.Skip()),
 	}
 	switch {
 	case failure.NeedsAgent():
 		c.Kind, c.LSN, c.Remedy = topology.CauseSchema, record.Commit, "healer schema sync --dry-run"
-		c.Detail = fmt.Sprintf("a schema change of %s takes longer than wal_sender_timeout allows the apply worker of %s: %s", provider, node, record)
+		c.Detail = fmt.Sprintf("a schema change from %s takes the apply worker on %s longer than wal_sender_timeout allows: %s", provider, node, record)
 		if fault := journal.ForgetsOrigin(n); fault != nil {
-			c.Detail = fmt.Sprintf("%s leaves a schema change of %s to an agent, because %v: %s", node, provider, fault.Err, record)
+			c.Detail = fmt.Sprintf("on %s, a schema change from %s must be applied by an agent instead of the apply worker, because %v: %s", node, provider, fault.Err, record)
 		}
 	case failure.LacksObject():
 		c.Kind = topology.CauseSchema

@@ -107,7 +107,8 @@ func (s *attempt) heal(ctx context.Context, links []Stopped) error {
 		return cmp.Or(refused, s.stopped(), err)
 	}
 	if s.marked.unfinished {
-		s.unresolved = cmp.Or[error](s.unresolved, topology.Faultf(topology.Conflict, "unsettled", "clients keep writing the rows of duplicates, or their children"))
+		s.unresolved = cmp.Or[error](s.unresolved, topology.Faultf(topology.Conflict, "unsettled",
+			"cannot resolve duplicate rows, because clients keep writing to them or to the rows that reference them"))
 	}
 	return cmp.Or(s.marked.refused, s.unresolved)
 }
@@ -125,7 +126,7 @@ func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription s
 	}
 	at := slices.IndexFunc(n.Subscriptions, func(sub topology.Subscription) bool { return sub.Name == subscription })
 	if at < 0 {
-		return topology.Faultf(topology.Conflict, "no_subscription", "%s has no subscription %s any more", n.Name, subscription)
+		return topology.Faultf(topology.Conflict, "no_subscription", "%s no longer has subscription %s", n.Name, subscription)
 	}
 	provider, err := s.Observed(pair.From)
 	if err != nil {
@@ -142,7 +143,7 @@ func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription s
 		return err
 	}
 	if !s.options.adopts(l.mark.Cause) {
-		return topology.Faultf(topology.Conflict, "lock_held", "another plan heals the link from %s to %s", pair.From, pair.To)
+		return topology.Faultf(topology.Conflict, "lock_held", "another agent or command is already repairing the link from %s to %s", pair.From, pair.To)
 	}
 	conn, err := s.Session(ctx, n.Name)
 	if err != nil {
@@ -255,7 +256,7 @@ func (s *attempt) result() executor.Result {
 	said := fmt.Sprintf("%d transactions applied on %d links, %d conflicts; %d rows compared, %d repaired",
 		s.applied, len(s.links), s.conflicts.Total(), s.compared, s.repaired)
 	if m := s.marked; m != nil && m.written > 0 {
-		said += fmt.Sprintf("; %d duplicates merged, %d rows written for that", len(m.combined), m.written)
+		said += fmt.Sprintf("; %d duplicates merged by writing %d rows", len(m.combined), m.written)
 	}
 	if len(s.uncompared) > 0 {
 		said += fmt.Sprintf("; NOT COMPARED yet: rows of %s and perhaps other tables, which the agents compare next", s.uncompared[0].Table)

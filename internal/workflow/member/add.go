@@ -68,7 +68,7 @@ func (r *filling) firstLink(ctx context.Context) (engine.Link, error) {
 	}
 	role, password := r.Servers[r.source].Login(ctx)
 	if password != "" && r.Fill.Connections[r.source] == "" {
-		r.note("the subscriptions log in as %s and store its password, so change it there too when you rotate it; another role: --connection NODE=CONNINFO", role)
+		r.note("the subscriptions log in as %s and store its password, so update them when you change that password; to use another role: --connection NODE=CONNINFO", role)
 	}
 	owner, err := r.firstOwner(ctx)
 	return engine.Link{
@@ -124,8 +124,8 @@ func (r *filling) room(ctx context.Context) (err error) {
 		}
 		if len(raise) > 0 {
 			err = Obstacles(err, &topology.Fault{
-				Code: "no_room", Node: n, Hint: "on " + n + ", and restart it: " + strings.Join(raise, " "),
-				Err: errors.New("its settings leave no room for the new links"),
+				Code: "no_room", Node: n, Hint: "run this on " + n + ", and restart the server: " + strings.Join(raise, " "),
+				Err: errors.New("the server's replication settings are too low for the new slots and subscriptions"),
 			})
 		}
 	}
@@ -143,7 +143,7 @@ func (r *filling) suits(ctx context.Context) error {
 	if has != want {
 		return &topology.Fault{
 			Code: "encoding_differs", Node: r.node, Hint: "create the database again, with TEMPLATE template0 ENCODING " + postgres.Literal(want),
-			Err: fmt.Errorf("its database has the encoding %s, that of %s has %s", has, r.source, want),
+			Err: fmt.Errorf("the database has encoding %s, but the database on %s has %s", has, r.source, want),
 		}
 	}
 	there, _, err := r.ownTables(ctx)
@@ -163,8 +163,9 @@ func (r *filling) allot(ctx context.Context) error {
 	if r.Config.Writers == config.WritersPrimary {
 		return nil
 	}
-	r.note("clients may write to all nodes, so sequences that Healer sets apart count by 10, new ones too: the ids 4 and 5 of a lookup table " +
-		"become 21 and 31. If the application relies on such ids, set `writers: primary` (docs/sequences.md#with-one-writer)")
+	r.note("clients may write to all nodes, so Healer gives each node its own sequence values by setting the increment to 10, " +
+		"also for new sequences: ids that would be 4 and 5 in a lookup table become 21 and 31. If the application relies on such ids, " +
+		"set `writers: primary` (docs/sequences.md#with-one-writer)")
 	got, err := sequences.Allot(ctx, r.sequenceJob())
 	r.allotting = got.SQL
 	if err != nil || len(got.Crowded) == 0 {
@@ -174,19 +175,19 @@ func (r *filling) allot(ctx context.Context) error {
 	for _, c := range got.Crowded {
 		crowded = append(crowded, c.Sequence)
 	}
-	why := fmt.Sprintf("these sequences would give the same numbers on %s as on another node: %s", r.node, strings.Join(crowded, ", "))
+	why := fmt.Sprintf("these sequences would generate the same values on %s as on another node: %s", r.node, strings.Join(crowded, ", "))
 	if r.Fill.SharedSequences {
 		r.note("%s", why)
 		return nil
 	}
 	if r.Config.Profile == config.HandsOff && r.crowded == nil {
 		r.crowded = got.Crowded
-		r.note("these sequences count in larger steps from now on, so that each node has numbers of its own: %s", strings.Join(crowded, ", "))
+		r.note("these sequences get a larger increment, so that each node generates different values: %s", strings.Join(crowded, ", "))
 		return nil
 	}
 	return &topology.Fault{
 		Code: "sequence_shared", Err: errors.New(why),
-		Hint: "if only one node inserts, give --shared-sequences; else make room first:\n" + strings.Join(sequences.Remedy(got.Crowded...), "\n"),
+		Hint: "if only one node inserts rows, use --shared-sequences; otherwise change the sequences first:\n" + strings.Join(sequences.Remedy(got.Crowded...), "\n"),
 	}
 }
 
@@ -201,7 +202,7 @@ func (r *filling) protect(ctx context.Context) error {
 		return nil
 	}
 	if err := r.makeRecoverySlots(ctx, pairs); err != nil {
-		r.note("%s has not all its recovery slots until the agents are reloaded: %v", r.node, err)
+		r.note("some recovery slots for %s could not be created, and are missing until you reload the agents: %v", r.node, err)
 	}
 	return ctx.Err()
 }
@@ -234,7 +235,7 @@ func (r *filling) makeRecoverySlots(ctx context.Context, pairs []engine.Pair) er
 		return err
 	}
 	if slices.ContainsFunc(r.seen.Nodes, func(n topology.NodeState) bool { return len(n.Fences) > 0 }) {
-		return errors.New("a node was fenced off meanwhile") // the wait for replication has skipped it
+		return errors.New("Healer has meanwhile disabled replication from a node") // the wait for replication has skipped it
 	}
 	for _, p := range pairs {
 		if _, err := r.Engine.Flush(ctx, p.To); err != nil {

@@ -26,9 +26,10 @@ func (r *filling) alike(ctx context.Context) error {
 		if said := differences(r.source, p, r.tables, theirs); len(said) > 0 {
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "published_otherwise", Node: p,
-				Hint: fmt.Sprintf("give publications %s of %s and %s the same tables, WHERE conditions and column lists (ALTER PUBLICATION ... SET TABLE), or fill these tables by hand and take them out of the publications meanwhile",
+				Hint: fmt.Sprintf("give publications %s on %s and %s the same tables, WHERE conditions and column lists (ALTER PUBLICATION ... "+
+					"SET TABLE), or remove these tables from the publications for now and copy them by hand",
 					strings.Join(r.to[p].Publications, ", "), r.source, p),
-				Err: fmt.Errorf("a copy of %s does not have what %s would send to %s: %s", r.source, p, r.node, strings.Join(said, "; ")),
+				Err: fmt.Errorf("%s and %s publish different data, so the copy to %s would be incomplete: %s", r.source, p, r.node, strings.Join(said, "; ")),
 			}
 		}
 	}
@@ -48,7 +49,7 @@ func differences(a, b string, of, other []engine.Replica) (said []string) {
 		o, ok := find(other, t.TableName)
 		switch {
 		case !ok:
-			said = append(said, fmt.Sprintf("%s is published by %s alone", t.TableName, a))
+			said = append(said, fmt.Sprintf("%s is published only by %s", t.TableName, a))
 		case t.Filter != o.Filter:
 			said = append(said, fmt.Sprintf("%s: %s sends %s, %s sends %s", t.TableName, a, rowsOf(t), b, rowsOf(o)))
 		case !slices.Equal(t.Columns, o.Columns):
@@ -57,7 +58,7 @@ func differences(a, b string, of, other []engine.Replica) (said []string) {
 	}
 	for _, o := range other {
 		if _, ok := find(of, o.TableName); !ok {
-			said = append(said, fmt.Sprintf("%s is published by %s alone", o.TableName, b))
+			said = append(said, fmt.Sprintf("%s is published only by %s", o.TableName, b))
 		}
 	}
 	return said

@@ -38,7 +38,7 @@ func (r *run) replan(ctx context.Context) error {
 	t := r.Trigger
 	unforced := t.Kind == planner.Readmit && !t.Asked.Force
 	if (unforced || r.Fill.Unattended) && r.keptOut(r.Observation) && !r.keptOut(r.seen) {
-		return &topology.Fault{Class: topology.Conflict, Code: "not_parted", Node: r.node, Err: errors.New("it was taken back meanwhile")}
+		return &topology.Fault{Class: topology.Conflict, Code: "not_parted", Node: r.node, Err: errors.New("the node has rejoined in the meantime")}
 	}
 	if unforced {
 		// If nothing seems wrong any more, that proves nothing: the node's WAL may simply have grown past the LSN that the
@@ -51,7 +51,7 @@ func (r *run) replan(ctx context.Context) error {
 		return Refused(refusal)
 	}
 	if p.Shape() != r.Plan.Shape() || p.Resumed != r.Plan.Resumed {
-		return &topology.Fault{Class: topology.Conflict, Code: "plan_changed", Node: r.node, Hint: "run the command again", Err: errors.New("the mesh has changed since the plan was made")}
+		return &topology.Fault{Class: topology.Conflict, Code: "plan_changed", Node: r.node, Hint: "run the command again", Err: errors.New("the state of the cluster has changed since the plan was made")}
 	}
 	r.Plan.Removes = p.Removes
 	return nil
@@ -83,7 +83,7 @@ func (r *run) connections(context.Context) error {
 		}
 		for _, n := range r.Config.Nodes {
 			if at := address(given); n.Name != name && at[0] != "" && at == address(n.DSN) {
-				return fmt.Errorf("--connection %s: host %s, port %s is the address of %s; give that of %[1]s", name, at[0], at[1], n.Name)
+				return fmt.Errorf("--connection %s: host %s, port %s is the address of %s; give the address of %[1]s", name, at[0], at[1], n.Name)
 			}
 		}
 	}

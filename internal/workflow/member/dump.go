@@ -109,7 +109,8 @@ func pgDump(ctx context.Context, bin string, n config.Node, args ...string) (*ex
 func (r *filling) output(cmd *exec.Cmd) (string, error) {
 	out, err := output(cmd)
 	if err != nil {
-		return "", &topology.Fault{Code: "pg_dump", Node: r.source, Hint: "see that its role may read the schema, or make the tables by hand: --schema-prepared", Err: err}
+		return "", &topology.Fault{Code: "pg_dump", Node: r.source, Hint: "check that Healer's role may read the whole schema, " +
+			"or create the tables by hand and use --schema-prepared", Err: err}
 	}
 	return out, nil
 }
@@ -168,7 +169,7 @@ func plainSQL(script string) string {
 // findDump finds the directory of a pg_dump that is not older than the server, with its pg_restore.
 func findDump(ctx context.Context, dir string, server int) (string, error) {
 	fault := &topology.Fault{
-		Code: "pg_dump", Hint: fmt.Sprintf("name the directory of one of version %d or newer with --pg-bin, or make the tables by hand: --schema-prepared", server),
+		Code: "pg_dump", Hint: fmt.Sprintf("use --pg-bin to name a directory with pg_dump %d or newer, or create the tables by hand and use --schema-prepared", server),
 	}
 	name := "pg_dump"
 	if dir != "" {
@@ -179,7 +180,7 @@ func findDump(ctx context.Context, dir string, server int) (string, error) {
 		program, err = filepath.Abs(program)
 	}
 	if err != nil {
-		fault.Err = fmt.Errorf("the schema is to be made, and there is no pg_dump: %w", err)
+		fault.Err = fmt.Errorf("pg_dump is needed to copy the schema, but was not found: %w", err)
 		return "", fault
 	}
 	said, err := exec.CommandContext(ctx, program, "--version").Output()
@@ -189,15 +190,15 @@ func findDump(ctx context.Context, dir string, server int) (string, error) {
 	}
 	m := regexp.MustCompile(`\) (\d+)`).FindSubmatch(said)
 	if m == nil {
-		fault.Err = fmt.Errorf("%s says of itself %q", program, bytes.TrimSpace(said))
+		fault.Err = fmt.Errorf("cannot parse the output of %s --version: %q", program, bytes.TrimSpace(said))
 		return "", fault
 	}
 	if major, err := strconv.Atoi(string(m[1])); err != nil || major < server {
-		fault.Err = fmt.Errorf("%s is of version %s and cannot dump PostgreSQL %d", program, m[1], server)
+		fault.Err = fmt.Errorf("%s is version %s and cannot dump PostgreSQL %d", program, m[1], server)
 		return "", fault
 	}
 	if _, err := exec.LookPath(filepath.Join(filepath.Dir(program), "pg_restore")); err != nil {
-		fault.Err = fmt.Errorf("there is no pg_restore beside %s: %w", program, err)
+		fault.Err = fmt.Errorf("there is no pg_restore in the same directory as %s: %w", program, err)
 		return "", fault
 	}
 	return filepath.Dir(program), nil

@@ -102,7 +102,7 @@ func (r *filling) check(ctx context.Context, schema func(context.Context) error)
 func (r *filling) Report() Report {
 	out := r.run.Report()
 	if out.Saved != nil {
-		out.Notes = append(slices.Clip(out.Notes), "rows were repaired on the way: "+out.Saved.Note())
+		out.Notes = append(slices.Clip(out.Notes), "some rows were repaired during the run: "+out.Saved.Note())
 	}
 	return out
 }
@@ -179,7 +179,7 @@ func (r *filling) copy(ctx context.Context) (executor.Result, error) {
 	err := r.fill(ctx)
 	if r.afterRows != "" && postgres.Is(err, "23503") { // foreign_key_violation
 		// Apply workers check no foreign keys, so the source may have such rows. The copy checks none either.
-		r.note("rows of %s break a foreign key, so they were copied again with the constraints in place: %v", r.source, err)
+		r.note("some rows on %s violate a foreign key, so the constraints were created first and the tables were copied again: %v", r.source, err)
 		dropSlot := func(ctx context.Context) error { return r.Engine.DropMeshSlot(ctx, r.source, r.to[r.source].Slot) }
 		err = inOrder(ctx, dropSlot, r.emptyTables, r.loadIndexes, r.fill)
 	}
@@ -282,7 +282,7 @@ func (r *filling) snapshot(ctx context.Context) (*postgres.Snapshot, map[string]
 	}
 	return nil, nil, &topology.Fault{
 		Class: topology.Transient, Code: "source_moved", Node: r.source, Hint: "run the command again",
-		Err: errors.New("the source applied changes while its snapshot was made"),
+		Err: errors.New("the source node applied replicated changes while its snapshot was being taken"),
 	}
 }
 
@@ -304,7 +304,8 @@ func (r *filling) snapshotWhilePaused(ctx context.Context) (snap *postgres.Snaps
 		if err != nil && limited.Err() != nil && ctx.Err() == nil {
 			err = &topology.Fault{
 				Class: topology.Transient, Code: "source_busy", Node: r.source, Err: err,
-				Hint: "a transaction runs for long there (pg_stat_activity.xact_start): let it end, and run the command again, or raise --pause-limit",
+				Hint: "a long transaction is open on that node (see pg_stat_activity.xact_start): " +
+					"wait for it to end and run the command again, or raise --pause-limit",
 			}
 		}
 	}()

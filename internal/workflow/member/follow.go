@@ -69,7 +69,7 @@ func (r *filling) takeRows(ctx context.Context, from string, sets []bykey.RowSet
 		return 0, err
 	}
 	if found.Repaired > 0 {
-		r.note("%d rows of %s differed after it had caught up, and were taken from %s", found.Repaired, r.node, from)
+		r.note("%d rows on %s still differed after it had caught up, and were copied from %s", found.Repaired, r.node, from)
 	}
 	return found.Unsettled.Count, r.diverged(from, slices.Concat(found.Differing.Listed, found.Undecided.Listed))
 }

@@ -38,7 +38,7 @@ func (r *run) readPublished(ctx context.Context) error {
 	if err == nil && len(r.tables) == 0 {
 		err = &topology.Fault{
 			Code: "nothing_published", Node: r.source, Hint: "see pg_publication_tables",
-			Err: fmt.Errorf("publications %v have no tables", r.to[r.source].Publications),
+			Err: fmt.Errorf("publications %v contain no tables", r.to[r.source].Publications),
 		}
 	}
 	return err
@@ -75,14 +75,15 @@ func (r *run) link(ctx context.Context, from, to string) (engine.Link, error) {
 	out.Owner = journal.FirstOwner(out.Owner)
 	if known && out.ConnInfo == "" && r.Fill.Connections[from] == "" {
 		return out, &topology.Fault{
-			Code: "conninfo_unreadable", Node: to, Err: fmt.Errorf("how subscriptions connect to %s is not known, because Healer's role may not read pg_subscription.subconninfo", from),
-			Hint: "grant that, or run healer node " + string(r.Plan.Kind) + " with --connection NODE=CONNINFO for each node",
+			Code: "conninfo_unreadable", Node: to, Err: fmt.Errorf("cannot find the connection string for subscriptions to %s, "+
+				"because Healer's role may not read pg_subscription.subconninfo", from),
+			Hint: "grant SELECT on that column, or run healer node " + string(r.Plan.Kind) + " with --connection NODE=CONNINFO for each node",
 		}
 	}
 	if !known {
 		n, _ := r.Config.Node(from)
 		out.ConnInfo = n.DSN
-		r.note("%s will connect to %s as the file does; another way: --connection %s=CONNINFO", to, from, from)
+		r.note("%s will connect to %s with the dsn from the configuration file; to change that: --connection %s=CONNINFO", to, from, from)
 	}
 	if c := r.Fill.Connections[from]; c != "" {
 		out.ConnInfo = c
@@ -92,8 +93,8 @@ func (r *run) link(ctx context.Context, from, to string) (engine.Link, error) {
 	}
 	if len(out.Publications) == 0 {
 		return out, &topology.Fault{
-			Code: "no_subscription", Node: to, Hint: "join the survivors first",
-			Err: fmt.Errorf("no subscription of the mesh shows which publications %s is to read from %s", to, from),
+			Code: "no_subscription", Node: to, Hint: "first create the subscriptions between the other nodes",
+			Err: fmt.Errorf("cannot tell which publications %s should subscribe to on %s: no existing subscription names any", to, from),
 		}
 	}
 	return out, nil
@@ -172,7 +173,7 @@ func (r *filling) empty(ctx context.Context) error {
 }
 
 func (r *filling) withoutRows(ctx context.Context, tables []topology.TableName) error {
-	hint := "let the command empty it with --wipe: rows that it alone has are lost. Do not delete them yourself: that may replicate"
+	hint := "use --wipe to empty the node, which loses the rows that only it has. Do not delete the rows yourself: the deletions may replicate"
 	if r.Plan.Kind == planner.Add {
 		hint = "a new node must be empty: check its DSN, or create its database again"
 	}
@@ -182,7 +183,7 @@ func (r *filling) withoutRows(ctx context.Context, tables []topology.TableName) 
 			return err
 		}
 		if some {
-			return &topology.Fault{Code: "not_empty", Node: r.node, Hint: hint, Err: fmt.Errorf("table %s has rows", t)}
+			return &topology.Fault{Code: "not_empty", Node: r.node, Hint: hint, Err: fmt.Errorf("table %s is not empty", t)}
 		}
 	}
 	return nil

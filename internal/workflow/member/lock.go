@@ -17,7 +17,7 @@ import (
 const lockRetry = 100 * time.Millisecond
 
 // ErrLocked is the cause of Lock's fault if another run has the node's lock.
-var ErrLocked = errors.New("an agent or another command adds, rebuilds or readmits it")
+var ErrLocked = errors.New("an agent or another command is already adding, rebuilding or readmitting this node")
 
 // Lock keeps out other runs that add, rebuild or readmit the server's node, until unlock is called. If one is under way, it waits
 // at most limit for its end.

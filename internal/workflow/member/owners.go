@@ -25,8 +25,8 @@ func (r *filling) missingRoles(ctx context.Context) error {
 		return err
 	}
 	return &topology.Fault{
-		Code: "schema_unmade", Node: r.node, Hint: "create them as they are on " + r.source + ": pg_dumpall --roles-only",
-		Err: fmt.Errorf("it lacks the roles %s", strings.Join(missing, ", ")),
+		Code: "schema_unmade", Node: r.node, Hint: "create them as they are on " + r.source + "; pg_dumpall --roles-only prints the SQL",
+		Err: fmt.Errorf("these roles do not exist: %s", strings.Join(missing, ", ")),
 	}
 }
 

@@ -68,7 +68,7 @@ func (r *filling) firstOwner(ctx context.Context) (string, error) {
 		return owner, err
 	}
 	r.unpublishable = Obstacles(r.unpublishable, &topology.Fault{
-		Code: "subscription_owner", Err: fmt.Errorf("role %q owns the tables, but may not own a publication and subscriptions", owner),
+		Code: "subscription_owner", Err: fmt.Errorf("role %q owns the tables, but lacks the privileges to own a publication and subscriptions", owner),
 		Hint: fmt.Sprintf("on every server: ALTER ROLE %[1]s LOGIN; GRANT CREATE ON DATABASE %[2]s TO %[1]s", postgres.Ident(owner), postgres.Ident(s.Database())),
 	})
 	return owner, nil
@@ -119,7 +119,8 @@ func (r *filling) planFirstPublication(ctx context.Context) (string, error) {
 	}
 	if keyless := all.names(func(t userTable) bool { return t.Leaf && !t.Keyed }); len(keyless) > 0 {
 		r.unpublishable = Obstacles(r.unpublishable, &topology.Fault{
-			Code: "no_key", Node: r.source, Err: errors.New("once they are published, PostgreSQL refuses UPDATE and DELETE on tables without a key: " + names(keyless)),
+			Code: "no_key", Node: r.source, Err: errors.New("these tables have no replica identity, " +
+				"so PostgreSQL would refuse UPDATE and DELETE on them once they are published: " + names(keyless)),
 			Hint: "add a primary key, or ALTER TABLE " + schema.QuoteTable(keyless[0]) + " REPLICA IDENTITY FULL; or choose the tables: CREATE PUBLICATION " + firstPublication + " FOR TABLE ...",
 		})
 	}
@@ -134,10 +135,10 @@ func (r *filling) planFirstPublication(ctx context.Context) (string, error) {
 		}
 	}
 	if len(r.tables) == 0 {
-		return "", &topology.Fault{Code: "nothing_published", Node: r.source, Hint: "create your tables there first", Err: errors.New("it has no table to replicate")}
+		return "", &topology.Fault{Code: "nothing_published", Node: r.source, Hint: "create your tables there first", Err: errors.New("the database has no table to replicate")}
 	}
 	if r.Config.Schema.Heal != config.HealSchema {
-		r.note("publication %s has today's tables; add later ones on every node (docs/nodes.md#from-a-single-server)", firstPublication)
+		r.note("publication %s contains the tables that exist now; add future tables to it on every node (docs/nodes.md#from-a-single-server)", firstPublication)
 	}
 	return fmt.Sprintf("CREATE PUBLICATION %[1]s FOR TABLE %[2]s; ALTER PUBLICATION %[1]s OWNER TO %[3]s",
 		firstPublication, strings.Join(roots, ", "), postgres.Ident(r.to[r.source].Owner)), nil

@@ -98,10 +98,11 @@ func (r *readmission) noteEarlierChoices(ctx context.Context) {
 		return s.Work == string(permit.Readmit) && s.Node == r.node && s.At.UnixMicro() > merged
 	})
 	if err != nil {
-		r.note("the rows that interrupted runs have saved cannot be read: %v", err)
+		r.note("cannot read the rows that earlier, interrupted runs saved: %v", err)
 	}
 	for _, id := range ids {
-		r.note("an interrupted run has changed rows by --keep too; to reverse the choice, also run: healer repairs undo %s --dry-run --reason %s", id, conflict.KeptSide)
+		r.note("an earlier, interrupted run also changed rows because of --keep; to reverse that choice, also run: healer repairs undo %s --dry-run --reason %s",
+			id, conflict.KeptSide)
 	}
 }
 

@@ -89,10 +89,11 @@ func (r *refilling) keepSequences(ctx context.Context) ([]part, error) {
 	all := r.Config.Names()
 	kept, err := sequences.Keep(ctx, r.Servers[r.node], r.Servers[r.source], slices.Index(all, r.node)-slices.Index(all, r.source), len(all))
 	if len(kept.Guessed) > 0 {
-		r.note("these sequences fill no column and were gone from %s, so it may repeat numbers that it gave before the backup; advance them there: %s",
+		r.note("these sequences belong to no column and no longer existed on %s, "+
+			"so they may repeat values generated before the backup; advance them on that node: %s",
 			r.node, strings.Join(kept.Guessed, ", "))
 	}
 	return []part{{sql: strings.Join(kept.SQL, ";\n"), dependent: true, fault: func(err error) error {
-		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: fmt.Errorf("its sequences cannot keep their numbers: %s", serverMessage(err))}
+		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: fmt.Errorf("cannot preserve the node's own sequence values: %s", serverMessage(err))}
 	}}}, err
 }

@@ -70,16 +70,16 @@ func (r *filling) schemaParts(script string) (parts []part) {
 
 func (r *filling) schemaFault(name, kind, sql string, err error) error {
 	f := &topology.Fault{
-		Code: "schema_unmade", Node: r.node, Err: fmt.Errorf("%s %s cannot be made: %s", strings.ToLower(kind), name, serverMessage(err)),
+		Code: "schema_unmade", Node: r.node, Err: fmt.Errorf("cannot create %s %s: %s", strings.ToLower(kind), name, serverMessage(err)),
 		Hint: "as a superuser on " + r.node + ": load the output of pg_dump --schema-only --no-subscriptions from " + r.source,
 	}
 	switch denied := postgres.Is(err, "42501"); { // insufficient_privilege
 	case kind == "EXTENSION" && denied:
 		f.Hint = "as a superuser on " + r.node + ": " + regexp.MustCompile(`CREATE EXTENSION [^\n]*`).FindString(sql)
 	case kind == "EXTENSION":
-		f.Hint = "install its package on the host of " + r.node + ", and preload it if " + r.source + " does"
+		f.Hint = "install the extension's package on the host of " + r.node + ", and preload it if " + r.source + " does"
 	case lacksRole(err):
-		f.Err, f.Hint = errors.New(serverMessage(err)), "create it as it is on "+r.source+": pg_dumpall --roles-only"
+		f.Err, f.Hint = errors.New(serverMessage(err)), "create the role as it is on "+r.source+"; pg_dumpall --roles-only prints the SQL"
 	case denied && raisedBy(err, "check_can_set_role"):
 		role := regexp.MustCompile(`".*"`).FindString(serverMessage(err))
 		f.Hint = "if " + role + " is a superuser, load the schema yourself; otherwise, as a superuser on " + r.node + ": GRANT " + role + " TO " + postgres.Ident(r.login)
@@ -181,6 +181,6 @@ func (r *filling) futureRights(ctx context.Context) error {
 	}
 	return &topology.Fault{
 		Code: "subscription_owner", Node: r.node, Hint: "as a superuser on " + r.node + ": " + strings.Join(grants, "; "),
-		Err: fmt.Errorf("role %q will own the subscriptions, and could not apply changes of the tables of other roles", link.Owner),
+		Err: fmt.Errorf("role %q will own the subscriptions, but lacks the privileges to apply changes to tables that other roles own", link.Owner),
 	}
 }

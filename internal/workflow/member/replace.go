@@ -106,7 +106,8 @@ func (r *replacing) endUnconfirmed(ctx context.Context, needed int) error {
 		if received, err := access.QuorumReceived(ctx, source, needed); err != nil || received != 0 || len(waiting) == 0 {
 			continue
 		}
-		r.waiter.Log.Warn("sessions are terminated, because no node can confirm their commits before it is rebuilt", "node", r.source, "sessions", len(waiting))
+		r.waiter.Log.Warn("terminated sessions that waited for synchronous replication, because no node can confirm their commits until the rebuild ends",
+			"node", r.source, "sessions", len(waiting))
 		if err := access.EndTransactions(ctx, source, r.source, waiting); postgres.Is(err, access.CodeSessionsRemain) {
 			return err
 		}
@@ -119,7 +120,7 @@ func (r *replacing) check(ctx context.Context) error {
 		return err
 	}
 	if ladder.Begun(r.Observation, r.node) || r.applied(r.Observation) != r.applied(r.seen) {
-		return topology.Faultf(topology.Conflict, "not_parted", "%s follows %s again", r.node, r.source)
+		return topology.Faultf(topology.Conflict, "not_parted", "no rebuild is needed now: %s is applying changes from %s again", r.node, r.source)
 	}
 	var outgoing []engine.Pair
 	for _, p := range r.peers {
@@ -146,7 +147,7 @@ func (r *replacing) noLocalObjects(ctx context.Context) error {
 	if err != nil || len(all.Without(r.Config.Schema.Local).Objects) == len(all.Objects) {
 		return err
 	}
-	return r.wouldLose("objects that schema.local names")
+	return r.wouldLose("the objects listed in schema.local")
 }
 
 // localTablesSQL selects the tables whose rows come from no subscription. Unlogged ones are left out: a crash empties them too.
@@ -172,8 +173,9 @@ func (r *replacing) noLocalRows(ctx context.Context) error {
 
 func (r *replacing) wouldLose(what string) error {
 	return &topology.Fault{
-		Code: "not_empty", Node: r.node, Err: errors.New("it would lose " + what),
-		Hint: "remove the cause of the error on " + r.node + "; or save what only that node has, and drop it there after SET healer.record_ddl = off",
+		Code: "not_empty", Node: r.node, Err: errors.New("a rebuild would destroy " + what),
+		Hint: "fix the cause of the replication error on " + r.node + "; or back up the data that only this node has, " +
+			"and drop it there after SET healer.record_ddl = off",
 	}
 }
 

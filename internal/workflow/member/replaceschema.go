@@ -85,7 +85,7 @@ const keptSQL = `SELECT jsonb_agg(name) FROM (SELECT 'SCHEMA ' || nspname FROM p
 func (r *replacing) dumpSource(ctx context.Context) (dump, error) {
 	bin, err := findDump(ctx, r.Fill.Bin, r.state(r.source).Version/10000)
 	if f, is := errors.AsType[*topology.Fault](err); is {
-		f.Hint = "put pg_dump and pg_restore of the version of " + r.source + " on the PATH of the agents"
+		f.Hint = "put pg_dump and pg_restore for the PostgreSQL version of " + r.source + " on the PATH of the agents"
 		return dump{}, f
 	}
 	hidden, err := access.HiddenCommits(ctx, r.Servers[r.source])
@@ -114,7 +114,7 @@ func (r *replacing) replacement(ctx context.Context, d dump) ([]part, error) {
 		}
 	}
 	drop := part{sql: fmt.Sprintf(dropAllSQL, db.QuoteLiteral(string(db.TextArray(schemas)))), fault: func(err error) error {
-		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: errors.New("its schema cannot be dropped: " + serverMessage(err))}
+		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: errors.New("cannot drop the node's existing schema objects: " + serverMessage(err))}
 	}}
 	if r.undo == nil {
 		return append([]part{drop}, parts...), nil

@@ -98,7 +98,7 @@ func (r *Restore) unfinished(err error) error {
 		return nil
 	}
 	return Obstacles(err, &topology.Fault{
-		Code: restore.Code, Hint: "run the command again", Err: errors.New("the restore is not finished, and the nodes stay closed to writes"),
+		Code: restore.Code, Hint: "run the command again", Err: errors.New("the restore is not finished, and all nodes still refuse writes"),
 	})
 }
 
@@ -154,13 +154,14 @@ func (r *Restore) await(ctx context.Context, what string, done func(context.Cont
 
 // closeOthers takes all nodes out of service.
 func (r *Restore) closeOthers(ctx context.Context) error {
-	r.say("closing all nodes to writes")
+	r.say("blocking writes on all nodes")
 	if err := r.record(restore.Begun)(ctx); err != nil {
 		return err
 	}
-	err := r.await(ctx, "the agents have seen that, and their plans have ended (healer recovery cancel ID)", func(ctx context.Context) (bool, error) {
-		return r.AgentsIdle(ctx), nil
-	})
+	err := r.await(ctx, "the agents have noticed the restore and finished their running plans (to stop one: healer recovery cancel ID)",
+		func(ctx context.Context) (bool, error) {
+			return r.AgentsIdle(ctx), nil
+		})
 	if err != nil {
 		return err
 	}
@@ -247,15 +248,15 @@ func (r *Restore) promote(ctx context.Context) error {
 	if !r.source().InRecovery {
 		return nil
 	}
-	r.say("%s: ending its recovery", r.Node)
+	r.say("%s: promoting the restored server", r.Node)
 	s := r.Servers[r.Node]
 	switch err := s.Exec(ctx, "SELECT pg_promote(wait => false)"); {
 	case postgres.Is(err, "42501"): // insufficient_privilege
-		r.say("%s: Healer's role may not do that. As a superuser on %[1]s, now run: SELECT pg_promote()", r.Node)
+		r.say("%s: Healer's role may not promote the server. As a superuser on %[1]s, now run: SELECT pg_promote()", r.Node)
 	case err != nil:
 		return err
 	}
-	return r.await(ctx, r.Node+" has ended its recovery", func(ctx context.Context) (done bool, err error) {
+	return r.await(ctx, r.Node+" is promoted", func(ctx context.Context) (done bool, err error) {
 		err = s.JSON(ctx, &done, "SELECT to_jsonb(NOT pg_is_in_recovery())")
 		return done, err
 	})
@@ -329,7 +330,7 @@ func (r *Restore) refillAll(ctx context.Context) error {
 
 // reopen takes all nodes back. Agents then elect a primary, and make the recovery slots.
 func (r *Restore) reopen(ctx context.Context) error {
-	r.say("opening all nodes")
+	r.say("allowing writes again")
 	if err := inOrder(ctx, r.observe, r.forgetHistory); err != nil {
 		return err
 	}
@@ -368,6 +369,6 @@ func (r *Restore) undo(ctx context.Context, failure error) error {
 	if err := inOrder(ctx, r.observe, r.openAll, unbar, func(ctx context.Context) error { return r.dropBars(ctx, ofStage) }); err != nil {
 		return r.unfinished(Obstacles(failure, err))
 	}
-	r.say("nothing was replaced, and the nodes are open again")
+	r.say("no data was replaced, and writes are allowed again")
 	return failure
 }

@@ -20,7 +20,7 @@ import (
 )
 
 // stayInRecovery says how to start a restored server so that neither agents nor its own subscriptions change it.
-const stayInRecovery = "start it so that it stays in recovery: with recovery_target_action = pause, or with standby.signal and no primary_conninfo"
+const stayInRecovery = "start the server so that it stays in recovery: with recovery_target_action = pause, or with standby.signal and no primary_conninfo"
 
 // Loss is what a restore would replace.
 type Loss struct {
@@ -86,25 +86,26 @@ func (r *Restore) check(ctx context.Context) error {
 
 func (r *Restore) checkNodes(context.Context) error {
 	if len(r.seen.Nodes) < 2 {
-		return r.refuse("no_source", "healer detach turns a restored server into one of its own", "it is the only node")
+		return r.refuse("no_source", "to use a restored server on its own, run healer detach", "the cluster has no other node to restore")
 	}
 	for _, n := range r.seen.Nodes {
 		switch {
 		case !n.Reachable && n.Name == r.Node:
 			return mesh.NodeUnreachable(n, stayInRecovery)
 		case !n.Reachable:
-			return mesh.NodeUnreachable(n, "see that the server runs and accepts the DSN, because its rows have to be replaced too; or give it up: healer node drop "+n.Name+" --dry-run")
+			return mesh.NodeUnreachable(n, "check that the server is running and accepts the DSN, because its data must be replaced too; "+
+				"or drop the node: healer node drop "+n.Name+" --dry-run")
 		case n.Engine != "":
-			return engine.Unsupported(n.Engine, "be restored by Healer", "make the other nodes anew from "+r.Node+" with "+n.Engine)
+			return engine.Unsupported(n.Engine, "be restored by Healer", "recreate the other nodes from "+r.Node+" with "+n.Engine)
 		case n.InRecovery && n.Name != r.Node:
 			return &topology.Fault{
-				Code: string(planner.InRecovery), Node: n.Name, Err: errors.New("it is in recovery, so it cannot be filled"),
+				Code: string(planner.InRecovery), Node: n.Name, Err: errors.New("the server is in recovery, so its data cannot be replaced"),
 				Hint: "if it is the restored server: healer node restore " + n.Name + " --dry-run",
 			}
 		}
 		for _, f := range n.Findings {
 			if f.Blocking && f.Code != string(planner.InRecovery) {
-				return &topology.Fault{Code: string(planner.NodeNotReady), Node: n.Name, Hint: f.Remedy, Err: fmt.Errorf("it cannot take part: %s (%s)", f.Detail, f.Code)}
+				return &topology.Fault{Code: string(planner.NodeNotReady), Node: n.Name, Hint: f.Remedy, Err: fmt.Errorf("the node is not ready: %s (%s)", f.Detail, f.Code)}
 			}
 		}
 	}
@@ -129,25 +130,27 @@ func (r *Restore) checkRestored(ctx context.Context) error {
 	if err := r.Servers[r.Node].JSON(ctx, &is, recoverySQL); err != nil {
 		return err
 	}
-	const code, again = "not_restored", "restore it again, and " + stayInRecovery
+	const code, again = "not_restored", "restore the backup again, and " + stayInRecovery
 	was, n := restore.Of(r.seen), r.source()
 	switch {
 	case is.Streams:
-		return r.refuse(code, again, "it is a standby that streams from another server")
+		return r.refuse(code, again, "the server is a standby that streams from another server")
 	case is.Replays:
-		return r.refuse(code, "wait until its recovery has paused", "it has not reached its recovery target yet")
+		return r.refuse(code, "wait until its recovery has paused", "the server has not reached its recovery target yet")
 	case n.InRecovery, was.Node == r.Node:
 		return nil
 	case was.Unfinished():
 		return r.refuse(restore.Code, "healer node restore "+was.Node, "the restore from "+was.Node+" is not finished")
 	case r.incomplete(r.Node):
-		return r.refuse(code, again, "its rebuild was not finished, so its tables are not complete")
+		return r.refuse(code, again, "the node's rebuild was not finished, so its tables are incomplete")
 	case r.Force:
 		return nil
 	case !r.apart():
-		return r.refuse(code, again+"; or take its rows as they are now with --force", "it replicates with the other nodes: it was not restored, or agents have readmitted it")
+		return r.refuse(code, again+"; or use --force to copy its current data to all nodes",
+			"the server is replicating with the other nodes: either it was not restored from a backup, or agents have already readmitted it")
 	case is.Received || r.seen.Barred(r.Node, topology.BarReadmit):
-		return r.refuse(code, again+"; or take its rows as they are now with --force", "it has received changes from the other nodes since it was restored")
+		return r.refuse(code, again+"; or use --force to copy its current data to all nodes",
+			"the server has received changes from the other nodes since it was restored")
 	}
 	return nil
 }
@@ -166,7 +169,7 @@ func (r *Restore) checkPrograms(ctx context.Context) (err error) {
 	newest := slices.MaxFunc(r.seen.Nodes, func(a, b topology.NodeState) int { return a.Version - b.Version }).Version / 10000
 	bin, err := findDump(ctx, r.Fill.Bin, newest)
 	if f, is := errors.AsType[*topology.Fault](err); is {
-		f.Hint = fmt.Sprintf("name the directory of one of version %d or newer with --pg-bin", newest)
+		f.Hint = fmt.Sprintf("use --pg-bin to name a directory with pg_dump %d or newer", newest)
 		return f
 	}
 	r.Fill.Bin = bin

@@ -54,8 +54,8 @@ func (r *Restore) save(ctx context.Context) error {
 		file, err := r.dump(ctx, node)
 		if err != nil {
 			return &topology.Fault{
-				Code: "not_saved", Node: node, Err: fmt.Errorf("its rows cannot be saved: %w", err),
-				Hint: "name a directory with enough room with --save-in; or save the node yourself, and give --no-save",
+				Code: "not_saved", Node: node, Err: fmt.Errorf("cannot dump the node's data before replacing it: %w", err),
+				Hint: "use --save-in to name a directory with enough free space; or back up the node yourself, and use --no-save",
 			}
 		}
 		r.say("%s: saved in %s", node, file)

@@ -39,8 +39,8 @@ func (r *filling) schemaWork(ctx context.Context) (w schemaWork, err error) {
 		return w, err
 	case w.tables && (r.Fill.Prepared || len(there) > 0):
 		return w, &topology.Fault{
-			Code: "schema_missing", Node: r.node, Hint: "make the tables as they are on " + r.source + ", and run the command again",
-			Err: errors.New("it has not " + names(missing)),
+			Code: "schema_missing", Node: r.node, Hint: "create the tables as they are on " + r.source + ", and run the command again",
+			Err: errors.New("these tables do not exist: " + names(missing)),
 		}
 	}
 	w.bin, err = findDump(ctx, r.Fill.Bin, r.state(r.source).Version/10000)

@@ -101,8 +101,8 @@ func (r *filling) lackingSettings(ctx context.Context) (parts []part, err error)
 			r.note("%s %s: %s", r.node, what, strings.Join(settings, ", "))
 		}
 	}
-	noteAny("gets these settings of "+r.source, brought)
-	noteAny("does not get these settings, because it lacks their roles", roleless)
+	noteAny("gets these settings from "+r.source, brought)
+	noteAny("does not get these settings, because the roles that they belong to do not exist there", roleless)
 	noteAny("keeps these settings, which "+r.source+" does not have", extra)
 	return parts, nil
 }
@@ -121,9 +121,9 @@ func (r *filling) settingPart(s setting, database string, become bool) part {
 	}
 	return part{sql: sql, fault: func(err error) error {
 		if !postgres.Is(err, "42501") { // insufficient_privilege
-			hint = "make " + r.node + " accept it, or reset it on " + r.source
+			hint = "make the setting valid on " + r.node + ", or reset it on " + r.source
 		}
-		return &topology.Fault{Code: "setting_refused", Node: r.node, Hint: hint, Err: fmt.Errorf("it cannot get the setting %s: %s", s, serverMessage(err))}
+		return &topology.Fault{Code: "setting_refused", Node: r.node, Hint: hint, Err: fmt.Errorf("cannot apply the setting %s: %s", s, serverMessage(err))}
 	}}
 }
 

@@ -39,7 +39,7 @@ func (r *filling) nameUnreplicated(ctx context.Context) error {
 	}
 	r.views = found.Views
 	if len(r.views) > 0 && !r.journaled {
-		r.note("materialized views are not replicated. They are refreshed on %s once; from then on refresh them on every node: %s", r.node, someOf(r.views))
+		r.note("materialized views are not replicated. These are refreshed once on %s; from then on, refresh them on every node: %s", r.node, someOf(r.views))
 	}
 	return nil
 }

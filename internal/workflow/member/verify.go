@@ -45,9 +45,9 @@ func (r *filling) verify(ctx context.Context) (res executor.Result, err error) {
 	left.keptChanging += found.Unsettled.Count
 	switch {
 	case left != remainder{}:
-		r.note("%d rows differ between other nodes, %d were written too fast to be compared: healer verify", left.differing, left.keptChanging)
+		r.note("%d rows differ between other nodes, and %d changed too often to be compared: run healer verify", left.differing, left.keptChanging)
 	case slices.ContainsFunc(found.Report.Tables, func(t rowsync.Table) bool { return t.Problem != "" || t.Unexplored > 0 }):
-		r.note("not all tables could be compared: healer verify")
+		r.note("some tables could not be compared: run healer verify")
 	default:
 		r.equal = equal
 	}
@@ -60,7 +60,7 @@ func (r *filling) diverged(peer string, rows []rowsync.Difference) error {
 		if differs(d, r.node, peer) {
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "diverged", Node: r.node,
-				Hint: "see healer verify, or fill " + r.node + " again: healer node rebuild " + r.node + " --wipe --dry-run",
+				Hint: "run healer verify, or copy the data to " + r.node + " again: healer node rebuild " + r.node + " --wipe --dry-run",
 				Err:  fmt.Errorf("table %s: row %s is not the same on %s and %s", d.Table, cmp.Or(d.Row, fmt.Sprint(d.Key)), r.node, peer),
 			}
 		}

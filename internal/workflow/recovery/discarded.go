@@ -55,7 +55,7 @@ func (r *Run) repairDiscarded(ctx context.Context, p planner.Plan, touched []*ke
 	}
 	return transactions, repaired, &topology.Fault{
 		Class: topology.Transient, Code: "rows_differ", Hint: "on all nodes: ALTER SYSTEM SET spock.exception_behaviour = 'sub_disable'; SELECT pg_reload_conf()",
-		Err: fmt.Errorf("the survivors have discarded %d transactions of each other, and go on doing so", transactions),
+		Err: fmt.Errorf("Spock has discarded %d transactions between the surviving nodes, and keeps discarding more", transactions),
 	}
 }
 
@@ -78,8 +78,9 @@ func (r *Run) compareDiscarded(ctx context.Context, p planner.Plan, nodes []stri
 		err = report.UndecidedRows("")
 	case bad != "":
 		err = &topology.Fault{
-			Class: class, Code: "rows_differ", Hint: "spock.exception_log has the changes; it goes on once the rows are equal on the survivors: healer verify --repair --dry-run",
-			Err: fmt.Errorf("the rows of transactions that survivors have discarded could not all be made equal: %s", bad),
+			Class: class, Code: "rows_differ", Hint: "spock.exception_log lists the changes; " +
+				"the recovery continues once the rows are equal on the surviving nodes: healer verify --repair --dry-run",
+			Err: fmt.Errorf("cannot repair all rows changed by the transactions that Spock discarded on the surviving nodes: %s", bad),
 		}
 	case len(res.Skipped) == 0:
 		err = subtables.Resolve(ctx, r.engine, found)

@@ -30,7 +30,7 @@ func (r *Run) checkFence(ctx context.Context, p planner.Plan, s planner.Step) (b
 		r.toFence.Store(s.Node, sub)
 		return false, "", nil
 	}
-	return true, fmt.Sprintf("subscription %s is disabled at %s, marked %s", sub.Name, sub.Progress, fence.Mark), nil
+	return true, fmt.Sprintf("subscription %s is disabled at LSN %s, recorded as %s", sub.Name, sub.Progress, fence.Mark), nil
 }
 
 // applyFence disables and marks the subscription that checkFence has just found.
@@ -38,7 +38,7 @@ func (r *Run) applyFence(ctx context.Context, p planner.Plan, s planner.Step) (e
 	found, _ := r.toFence.LoadAndDelete(s.Node)
 	sub, checked := found.(topology.Subscription)
 	if !checked {
-		return executor.Result{}, topology.Faultf(topology.Transient, "not_observed", "%s was not read before its fence", s.Node)
+		return executor.Result{}, topology.Faultf(topology.Transient, "not_observed", "the subscription on %s was not read before the step that disables it", s.Node)
 	}
 	began := time.Now()
 	worker, err := r.engine.Drain(ctx, s.Node, sub, r.options.DrainLimit)
@@ -55,7 +55,7 @@ func (r *Run) applyFence(ctx context.Context, p planner.Plan, s planner.Step) (e
 		return executor.Result{}, err
 	}
 	return executor.Result{
-		Evidence: fmt.Sprintf("worker %s after %s; subscription %s disabled, marked %q%s",
+		Evidence: fmt.Sprintf("worker %s after %s; subscription %s disabled, recorded as %q%s",
 			worker, drained.Round(time.Millisecond), sub.Name, fence.Mark, withdrawn),
 		Figures: map[string]int64{"drain_ms": drained.Milliseconds()},
 	}, nil

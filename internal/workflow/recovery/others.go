@@ -72,7 +72,7 @@ func (c *survivors) Concede(ctx context.Context, row unblock.Concession) (bool, 
 	if err != nil {
 		return false, err
 	}
-	c.r.Log.Info("a row that blocks another survivor's change is removed", "row", row.String(), "laggard", c.laggard.Target)
+	c.r.Log.Info("removed a row that blocked a change from another surviving node", "row", row.String(), "laggard", c.laggard.Target)
 	return unblock.Concede(ctx, peers, c.laggard.Target, row)
 }
 

@@ -33,10 +33,10 @@ func (r *Run) checkPreparedXacts(ctx context.Context, p planner.Plan, l *gap.Lag
 	if len(there.xids)+len(here.xids) == 0 {
 		return nil
 	}
-	remedies := append(there.by("COMMIT PREPARED", "or ROLLBACK PREPARED"), here.by("ROLLBACK PREPARED", "and the gap brings it if it was committed")...)
+	remedies := append(there.by("COMMIT PREPARED", "or ROLLBACK PREPARED"), here.by("ROLLBACK PREPARED", "the recovery then replays it if it was committed")...)
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "prepared_open", Node: l.Target,
-		Err: fmt.Errorf("%s has prepared transactions that %s and %s do not both have: the transaction ids are %q there and %q here",
+		Err: fmt.Errorf("%[2]s and %[3]s hold different prepared transactions from %[1]s: transaction IDs %[4]q on %[2]s, and %[5]q on %[3]s",
 			p.Node, l.Source, l.Target, held[0].xids, held[1].xids),
 		Hint: strings.Join(remedies, "; "),
 	}

@@ -30,8 +30,8 @@ func (r *Run) checkProgressCommitted(ctx context.Context, p planner.Plan, node s
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: node,
-		Hint: "start the node from which the gap was carried: it has the transaction",
-		Err: fmt.Errorf("a recovery of %s broke off on %s, and no other survivor has transaction %s: it is not known whether it was committed",
+		Hint: "start the node that was the source of the interrupted recovery: it has the transaction",
+		Err: fmt.Errorf("a recovery of %s was interrupted on %s: cannot tell whether transaction %s was committed there, and no other surviving node has it",
 			p.Node, node, sub.Progress),
 	}
 }

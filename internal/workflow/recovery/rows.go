@@ -32,7 +32,7 @@ func (r *Run) checkRows(_ context.Context, p planner.Plan, s planner.Step) (bool
 	if at, held := l.Progress(); !l.Equal() || !held || at < l.To {
 		return false, "", nil
 	}
-	return true, fmt.Sprintf("the rows of %s are those of %s, up to %s", l.Target, l.Source, l.To), nil
+	return true, fmt.Sprintf("the rows on %s equal those on %s, up to LSN %s", l.Target, l.Source, l.To), nil
 }
 
 // applyRows closes a gap by copying rows instead of replaying transactions. The apply session holds the lock
@@ -173,7 +173,7 @@ func noDeltaColumns(n topology.NodeState) error {
 		return nil
 	}
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "rows_uncovered", Node: n.Name, Hint: "fill the laggard anew from another survivor",
+		Class: topology.Permanent, Code: "rows_uncovered", Node: n.Name, Hint: "reload the data of the lagging node from another surviving node",
 		Err: errors.New(n.Findings[i].Detail),
 	}
 }
@@ -202,7 +202,7 @@ func (r *Run) checkTablesComparable(ctx context.Context, p planner.Plan, l *gap.
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "rows_uncovered", Node: l.Target, Hint: "healer node rebuild " + l.Target + " --dry-run",
-		Err: fmt.Errorf("%s receives from %s what it does not exchange whole with %s: which rows of %s the gap changed no comparison can show",
+		Err: fmt.Errorf("cannot find the changes that %s missed from %s by comparing rows with %s, because these tables are not fully replicated between the two: %s",
 			l.Target, p.Node, l.Source, strings.Join(uncovered, ", ")),
 	}
 }
@@ -245,11 +245,11 @@ func (r *Run) deletion(ctx context.Context, p planner.Plan, l *gap.Laggard) (*by
 // rowsEvidence describes what was copied.
 func rowsEvidence(p planner.Plan, l *gap.Laggard, report rowsync.Report, deleted *bykey.Deletion, from topology.LSN) string {
 	written, gone := report.LastBy(p.Node)
-	evidence := fmt.Sprintf("ROWS, NOT TRANSACTIONS, from %s to %s, progress %s -> %s: %d rows compared, %d differed, %d repaired; of those listed %s wrote %d last and deleted %d; "+
-		"states in between, and the order and the bounds of its transactions, are lost",
+	evidence := fmt.Sprintf("ROWS, NOT TRANSACTIONS, copied from %s to %s, progress %s -> %s: %d rows compared, %d differed, %d repaired; of the listed rows, "+
+		"%s last wrote %d and deleted %d; intermediate row versions, and the order and boundaries of its transactions, are lost",
 		l.Source, l.Target, from, l.To, report.Rows, report.Differing, report.Repaired, p.Node, written, gone)
 	if deleted == nil {
-		evidence += "; when the gap began is not known any more"
+		evidence += "; the time of the first missing transaction is no longer known"
 	}
 	if report.Assumed > 0 {
 		evidence += fmt.Sprintf("; %d rows were repaired on an assumption, because no WAL shows what happened to them", report.Assumed)
@@ -266,7 +266,8 @@ func notEqual(p planner.Plan, l *gap.Laggard, report rowsync.Report) error {
 	bad, class := step.Differing(report)
 	return &topology.Fault{
 		Class: class, Code: "rows_differ", Node: l.Target,
-		Hint: "healer verify --repair --dry-run --origin " + p.Node + " shows them, and it goes on once they are equal (docs/troubleshooting.md#changing-a-row-on-one-node); or healer node rebuild " + l.Target + " --dry-run",
-		Err:  fmt.Errorf("the rows of %s and %s could not all be made equal, so nothing of %s counts as carried: %s", l.Source, l.Target, p.Node, bad),
+		Hint: "healer verify --repair --dry-run --origin " + p.Node + " shows the rows, and the recovery continues once they are equal " +
+			"(docs/troubleshooting.md#changing-a-row-on-one-node); or healer node rebuild " + l.Target + " --dry-run",
+		Err: fmt.Errorf("some rows still differ between %s and %s, so the recovery of %s cannot finish: %s", l.Source, l.Target, p.Node, bad),
 	}
 }

@@ -37,7 +37,7 @@ func (r *Run) checkClone(ctx context.Context, p planner.Plan, s planner.Step) (b
 	if err != nil || !ok || slot.WALStatus == "lost" {
 		return false, "", err
 	}
-	return true, fmt.Sprintf("clone %s at %s, gap marked from %s to %s", slot.Name, slot.Confirmed, mark.From, mark.To), nil
+	return true, fmt.Sprintf("copied slot %s is at %s; recovery from LSN %s to %s is recorded", slot.Name, slot.Confirmed, mark.From, mark.To), nil
 }
 
 // applyClone takes the lock first, so that only one of two competing agents creates anything. It records the gap before the first
@@ -61,7 +61,7 @@ func (r *Run) applyClone(ctx context.Context, p planner.Plan, s planner.Step) (e
 		return executor.Result{}, err
 	}
 	return executor.Result{
-		Evidence: fmt.Sprintf("%s copied to %s; gap marked from %s to %s", l.Slot, l.Clone, mark.From, mark.To),
+		Evidence: fmt.Sprintf("slot %s copied to %s; recovery from LSN %s to %s is recorded", l.Slot, l.Clone, mark.From, mark.To),
 	}, nil
 }
 
@@ -92,7 +92,7 @@ func (r *Run) checkSubscribe(_ context.Context, p planner.Plan, s planner.Step) 
 	if (l.Touched() == nil && !l.Equal()) || !held || at < l.To {
 		return false, "", nil
 	}
-	return true, fmt.Sprintf("%s has applied %s up to %s", l.Target, p.Node, at), nil
+	return true, fmt.Sprintf("%s has applied the transactions from %s up to LSN %s", l.Target, p.Node, at), nil
 }
 
 func (r *Run) applySubscribe(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
@@ -111,7 +111,7 @@ func (r *Run) applySubscribe(ctx context.Context, p planner.Plan, s planner.Step
 	}
 	conflicts := l.AddConflicts(report.Conflicts)
 	if f, ok := errors.AsType[*topology.Fault](err); ok && (f.Code == replay.MissingTransactions || f.Code == replay.MigrationUnclear) && r.options.Rows {
-		r.Log.Warn("the log cannot give the transactions: rows are carried instead", "source", l.Source, "target", l.Target, "error", err)
+		r.Log.Warn("cannot decode the missing transactions from the WAL; copying rows instead", "source", l.Source, "target", l.Target, "error", err)
 		return r.applyRows(ctx, asRows(p, l.Target), s)
 	}
 	if err != nil {
@@ -152,7 +152,7 @@ func leftOut(report apply.Report) string {
 	if len(counts) == 0 {
 		return ""
 	}
-	return "; changes left out, because the table was dropped or they are not replicated there: " + strings.Join(counts, ", ")
+	return "; changes skipped, because the table was dropped or is not replicated to that node: " + strings.Join(counts, ", ")
 }
 
 // applyRelease records on the servers what is left to compare before the gap counts as closed.

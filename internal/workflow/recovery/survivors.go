@@ -48,7 +48,7 @@ func (r *Run) awaitCaughtUp(ctx context.Context, await func(context.Context, []e
 func (r *Run) anyLost(nodes []string) error {
 	for _, n := range r.Lost() {
 		if slices.Contains(nodes, n) {
-			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "%s is judged lost", n)
+			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "%s has been declared failed", n)
 		}
 	}
 	return nil
@@ -76,8 +76,9 @@ func (r *Run) waitedForAll(node string) error {
 	}
 	return &topology.Fault{
 		Class: topology.Transient, Code: executor.CodeNodeLost, Node: node,
-		Hint: "nothing to do: the rows are compared again when it is fenced off, or proves to be alive",
-		Err:  fmt.Errorf("%s was judged lost while the gap was carried: the gap stays marked", strings.Join(slices.Sorted(maps.Keys(r.without)), ", ")),
+		Hint: "no action needed: the rows are compared again once replication from that node is disabled, or it turns out to be up",
+		Err: fmt.Errorf("%s was declared failed while the missing transactions were being replayed, so the recovery is not finished",
+			strings.Join(slices.Sorted(maps.Keys(r.without)), ", ")),
 	}
 }
 
@@ -89,7 +90,7 @@ func (r *Run) checkNoSurvivorSkipped(p planner.Plan) error {
 	defer r.mu.Unlock()
 	for n := range r.without {
 		if slices.Contains(p.Survivors, n) || !slices.Contains(lost, n) {
-			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "%s was judged lost while the gap was carried", n)
+			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "%s was declared failed while the missing transactions were being replayed", n)
 		}
 	}
 	return nil

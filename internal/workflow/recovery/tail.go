@@ -42,7 +42,7 @@ func (r *Run) withdrawTail(ctx context.Context, p planner.Plan, node string) (ev
 	if err == nil {
 		_, err = r.engine.Flush(ctx, node)
 	}
-	return fmt.Sprintf("; (%s, %s] is left out, because %s committed it after its term as the primary", end, sub.Progress, p.Node), err
+	return fmt.Sprintf("; LSN range (%s, %s] is left out, because %s committed it after it was replaced as the primary", end, sub.Progress, p.Node), err
 }
 
 // underOrigin calls do in a session that holds the subscription's replication origin.

@@ -37,9 +37,9 @@ func (r *Run) applyVerify(ctx context.Context, p planner.Plan, _ planner.Step) (
 	if len(touched) == 0 && len(r.waiter.Removed()) == 0 {
 		evidence := "no row was touched"
 		if slices.ContainsFunc(p.Lanes, func(l planner.Lane) bool { return l.Rows }) {
-			evidence = "the rows were compared when they were carried"
+			evidence = "the rows were compared when they were copied"
 		}
-		return executor.Result{Evidence: fmt.Sprintf("every survivor is at %s and %s", p.Watermark, evidence)}, nil
+		return executor.Result{Evidence: fmt.Sprintf("every surviving node is at %s and %s", p.Watermark, evidence)}, nil
 	}
 	report, err := r.compare(ctx, p, touched)
 	r.noteCompared(append(touched, r.waiter.Removed()...))
@@ -51,14 +51,14 @@ func (r *Run) applyVerify(ctx context.Context, p planner.Plan, _ planner.Step) (
 		return executor.Result{Conflicts: &conflicts}, err
 	}
 	_, _ = r.waiter.ForgetRemoved() // they have been compared
-	evidence := fmt.Sprintf("every survivor is at %s; %d touched rows compared on %d nodes, %d differed, %d repaired",
+	evidence := fmt.Sprintf("every surviving node is at %s; %d touched rows compared on %d nodes, %d differed, %d repaired",
 		p.Watermark, report.Rows, len(r.trusted(p.Survivors)), report.Differing, report.Repaired)
 	if report.Postponed > 0 {
-		evidence += fmt.Sprintf("; %d still differ until %s is back, because a column's conversion is waiting for it", report.Postponed, p.Node)
+		evidence += fmt.Sprintf("; %d still differ until %s is back, because the conversion of a column is waiting for that node", report.Postponed, p.Node)
 	}
 	discarded, repaired, err := r.repairDiscarded(ctx, p, touched)
 	if discarded > 0 {
-		evidence += fmt.Sprintf("; %d more repaired of %d transactions that survivors had discarded", repaired, discarded)
+		evidence += fmt.Sprintf("; %d more rows repaired for %d transactions that Spock had discarded", repaired, discarded)
 	}
 	return executor.Result{
 		Evidence:  evidence,
@@ -87,7 +87,8 @@ func (r *Run) atWatermark(ctx context.Context, p planner.Plan) error {
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "off_watermark", Node: node,
 				Hint: "replication origin " + sub.Origin + " was changed by hand or by another program: healer status",
-				Err:  fmt.Errorf("progress of %s is %s, was %s at the fence, the watermark is %s", p.Node, at, sub.Progress, p.Watermark),
+				Err: fmt.Errorf("the replication origin for %s is at an unexpected LSN, %s: "+
+					"it was at %s when the subscription was disabled, and the recovery ends at %s", p.Node, at, sub.Progress, p.Watermark),
 			}
 		}
 		return nil

@@ -97,7 +97,7 @@ func (l *relayed) fence(ctx context.Context) (res executor.Result, err error) {
 		l.From, l.laggard.From = l.sub.Takeover.From, l.sub.Takeover.From
 	}
 	if !l.Carry {
-		return saying("subscription %s is marked as relayed", l.sub.Name), nil
+		return saying("subscription %s is recorded as relayed", l.sub.Name), nil
 	}
 	if err := l.servable(ctx); err != nil {
 		return res, err
@@ -112,7 +112,7 @@ func (l *relayed) fence(ctx context.Context) (res executor.Result, err error) {
 	if l.Begin != "" || l.sub.Enabled || l.sub.Worker != topology.WorkerNone {
 		err = l.stop(ctx)
 	}
-	return saying("subscription %s is disabled, and marked as relayed from %s on", l.sub.Name, l.From), err
+	return saying("subscription %s is disabled, and recorded as relayed starting at LSN %s", l.sub.Name, l.From), err
 }
 
 // routeIsBack reports whether a link that was to be relayed for lack of a network route has made progress since the plan was made.
@@ -141,9 +141,9 @@ func (l *relayed) servable(ctx context.Context) error {
 
 // unfit returns the fault for a source whose WAL lacks changes that the subscriber needs.
 func (l *relayed) unfit(why error) error {
-	hint := "restore the route from " + l.Target + " to " + l.Provider + ": the subscription then catches up by itself"
+	hint := "restore the network connection from " + l.Target + " to " + l.Provider + ": the subscription then catches up by itself"
 	if l.Renew {
-		hint = "make new slots and merge the rows: healer node readmit " + l.Target + " --dry-run"
+		hint = "recreate the slots and reconcile the rows: healer node readmit " + l.Target + " --dry-run"
 	}
 	return &topology.Fault{Class: topology.Permanent, Code: string(planner.NoRelay), Node: l.Source, Hint: hint, Err: why}
 }
@@ -188,9 +188,9 @@ func (l *relayed) copySlot(ctx context.Context, from, to string, temporary bool)
 func (l *relayed) clone(ctx context.Context) (executor.Result, error) {
 	slot, there, err := l.round.gaps.Clone(ctx, l.laggard)
 	if err != nil || there && l.Begin == "" && slot.WALStatus != "lost" {
-		return saying("clone %s at %s", slot.Name, slot.Confirmed), err
+		return saying("copied slot %s is at %s", slot.Name, slot.Confirmed), err
 	}
-	return saying("%s copied to %s", l.Slot, l.Clone), l.round.engine.CloneSlot(ctx, l.Source, l.Slot, l.Clone)
+	return saying("slot %s copied to %s", l.Slot, l.Clone), l.round.engine.CloneSlot(ctx, l.Source, l.Slot, l.Clone)
 }
 
 func (l *relayed) advance(ctx context.Context) (executor.Result, error) {
@@ -258,7 +258,7 @@ func (l *relayed) follow(ctx context.Context) error {
 	if back, _ := via.From(l.Target); err != nil || back.Worker != topology.WorkerNone { // it only lags
 		return err
 	}
-	return topology.Faultf(topology.Transient, string(planner.NoRelay), "link %s -> %s has stopped, and has to be healed first", l.Target, l.Source)
+	return topology.Faultf(topology.Transient, string(planner.NoRelay), "link %s -> %s has stopped, and must be repaired first", l.Target, l.Source)
 }
 
 func (l *relayed) replay(ctx context.Context, to topology.LSN) (report apply.Report, touched *keyset.Touched, err error) {
@@ -327,7 +327,7 @@ func (l *relayed) handOver(ctx context.Context) (res executor.Result, err error)
 	if err != nil || l.connected {
 		return saying("subscription %s is enabled", l.sub.Name), err
 	}
-	return saying("subscription %s has not reached %s within %s", l.sub.Name, l.Provider, limit), l.stop(ctx)
+	return saying("subscription %s has not connected to %s within %s", l.sub.Name, l.Provider, limit), l.stop(ctx)
 }
 
 // letGo releases the replication origin for the subscription's apply worker, and checks that the provider was not barred

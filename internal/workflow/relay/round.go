@@ -117,7 +117,7 @@ func (r *Round) Result(d planner.Direction, out executor.Outcome) Result {
 			continue
 		}
 		res.Failure = &planner.Refusal{
-			Reason: planner.NoRelay, Why: fmt.Sprintf("the relay of link %s through %s has failed: %v", d, l.Source, s.Err), Remedy: "remove the cause: it is tried again",
+			Reason: planner.NoRelay, Why: fmt.Sprintf("cannot relay link %s through %s: %v", d, l.Source, s.Err), Remedy: "fix the cause: Healer retries automatically",
 		}
 		if f, is := errors.AsType[*topology.Fault](s.Err); is && f.Hint != "" {
 			res.Failure.Node, res.Failure.Remedy = f.Node, f.Hint
@@ -144,7 +144,7 @@ func (r *Round) remove(ctx context.Context, p planner.Plan, s planner.Step) (exe
 		return executor.Result{}, cmp.Or(err, changed(s.Node, s.Target))
 	}
 	clone := p.Removes[0]
-	return saying("clone %s dropped", clone.Name), r.engine.DropSlot(ctx, clone.Node, clone.Name)
+	return saying("copied slot %s dropped", clone.Name), r.engine.DropSlot(ctx, clone.Node, clone.Name)
 }
 
 // slotOf reads a subscription's slot on its provider, and reports whether the slot exists and still has its WAL.

@@ -67,7 +67,7 @@ func (r *Round) await(ctx context.Context, skip func(*relayed) bool) error {
 		return l != nil && skip(l)
 	}))
 	if err != nil && !linkheal.Undecided(err) {
-		return topology.Faultf(topology.Transient, executor.CodeDeadline, "another link does not deliver: %v", err)
+		return topology.Faultf(topology.Transient, executor.CodeDeadline, "another replication link is not delivering changes: %v", err)
 	}
 	return err
 }
@@ -103,7 +103,7 @@ func (r *Round) verify(ctx context.Context, _ planner.Plan, _ planner.Step) (exe
 	for _, l := range r.links {
 		keys := l.laggard.Touched()
 		if !l.certain || keys != nil && !l.caughtUp {
-			return saying("NOT COMPARED: a link does not deliver"), nil
+			return saying("NOT COMPARED: a replication link is not delivering changes"), nil
 		}
 		if keys != nil {
 			touched = append(touched, keys)
@@ -160,15 +160,15 @@ func (l *relayed) release(ctx context.Context) (res executor.Result, err error) 
 		}
 		from = l.laggard.From
 	default:
-		return saying("the next round compares the rows"), nil
+		return saying("the rows will be compared after the next batch of relayed transactions"), nil
 	}
 	if from > l.From {
 		err = r.engine.MoveRelay(ctx, l.Target, l.sub, from)
 	}
 	if err != nil || !ends {
-		return saying("the next round begins at %s%s", from, note), err
+		return saying("the next batch of relayed transactions begins at LSN %s%s", from, note), err
 	}
-	return saying("subscription %s is enabled, and its mark removed%s", l.sub.Name, note), l.end(ctx)
+	return saying("subscription %s is enabled, and no longer recorded as relayed%s", l.sub.Name, note), l.end(ctx)
 }
 
 func (l *relayed) end(ctx context.Context) error {
@@ -236,7 +236,7 @@ func (l *relayed) prove(ctx context.Context) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: l.Target,
-		Hint: "start " + l.Source + ", whose log has the transaction; or merge the rows: healer node readmit " + l.Target + " --force --dry-run",
-		Err:  fmt.Errorf("a relay broke off on %s: it is not known whether transaction %s of %s was committed there", l.Target, session.Progress(), l.Provider),
+		Hint: "start " + l.Source + ", whose WAL has the transaction; or reconcile the rows: healer node readmit " + l.Target + " --force --dry-run",
+		Err:  fmt.Errorf("relaying to %s was interrupted: cannot tell whether transaction %s from %s was committed there", l.Target, session.Progress(), l.Provider),
 	}
 }

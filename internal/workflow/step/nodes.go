@@ -130,7 +130,7 @@ func (r *Nodes) Observed(node string) (topology.NodeState, error) {
 	if !ok || !n.Reachable {
 		return n, &topology.Fault{
 			Class: topology.Transient, Code: "not_observed", Node: node,
-			Err: errors.New("the node was not observed after the others were fenced off"),
+			Err: errors.New("cannot query the node after disabling the subscriptions to the failed node"),
 		}
 	}
 	return n, nil
@@ -170,7 +170,7 @@ func (r *Nodes) Observe(ctx context.Context, node string) (topology.NodeState, e
 	if !n.Reachable {
 		return n, &topology.Fault{
 			Class: topology.Transient, Code: "node_unreachable", Node: node,
-			Hint: "see that the server runs and accepts the agent's DSN", Err: errors.New(n.Problem),
+			Hint: "check that the server is running and accepts the agent's DSN", Err: errors.New(n.Problem),
 		}
 	}
 	return n, nil
@@ -182,7 +182,7 @@ func SubscriptionTo(n topology.NodeState, provider string) (topology.Subscriptio
 	if !ok {
 		return sub, &topology.Fault{
 			Class: topology.Permanent, Code: "no_subscription", Node: n.Name,
-			Hint: "healer status shows the subscriptions that are known",
+			Hint: "healer status lists the subscriptions that Healer knows",
 			Err:  fmt.Errorf("%s has no subscription to %s", n.Name, provider),
 		}
 	}
@@ -206,7 +206,7 @@ func (r *Nodes) Session(ctx context.Context, node string) (*pgconn.PgConn, error
 func (r *Nodes) Server(node string) (Server, error) {
 	s, ok := r.Servers[node]
 	if !ok {
-		return nil, topology.Faultf(topology.Permanent, "node_unknown", "node %q is not in the cluster's file", node)
+		return nil, topology.Faultf(topology.Permanent, "node_unknown", "node %q is not in the configuration file", node)
 	}
 	return s, nil
 }

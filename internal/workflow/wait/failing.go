@@ -88,7 +88,7 @@ func (f failing) poll(ctx context.Context, servers []Server, lacks Lacks) (found
 		}
 		if what != "" {
 			r.Why += ": " + w.node + " has no " + what
-			r.Remedy = "create it on " + w.node + " as it is on the other nodes, and Healer goes on by itself"
+			r.Remedy = "create it on " + w.node + " as it is on the other nodes; Healer then continues automatically"
 		}
 		if found == nil || r.Why < found.Why {
 			found = r
@@ -112,9 +112,9 @@ func (f failing) seen(w worker, n int64, now time.Time) *planner.Refusal {
 	}
 	return &planner.Refusal{
 		Reason: planner.ApplyFails, Node: w.node, Wait: true,
-		Why: fmt.Sprintf("on %s the apply worker of subscription %s keeps failing, and everything that waits for it is held up", w.node, w.subscription),
-		Remedy: fmt.Sprintf("the PostgreSQL log of %s shows the row, the table and the reason; fix that, and Healer goes on by itself. "+
-			"Do not delete a row that is in the way: the deletion would reach all nodes (healer link heal --dry-run)", w.node),
+		Why: fmt.Sprintf("on %s the apply worker of subscription %s keeps failing, and Healer cannot continue until it catches up", w.node, w.subscription),
+		Remedy: fmt.Sprintf("fix the error that the PostgreSQL log of %s shows; Healer then continues automatically. Do not delete a conflicting row: "+
+			"the DELETE would replicate to all nodes (use healer link heal --dry-run)", w.node),
 	}
 }
 

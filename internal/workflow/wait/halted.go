@@ -85,7 +85,7 @@ func (r *Waiter) resume(ctx context.Context, workers []worker, removed map[strin
 		if err != nil || !done {
 			continue // tried again at the next poll
 		}
-		r.Log.Warn("a subscription that PostgreSQL had disabled at an error is enabled again", "node", w.node, "subscription", w.subscription)
+		r.Log.Warn("re-enabling a subscription that PostgreSQL disabled after an error", "node", w.node, "subscription", w.subscription)
 		r.mu.Lock()
 		h := r.halted[w]
 		h.disabled = false

@@ -114,7 +114,7 @@ type awaited struct {
 // stoppedLinks is the cause with which Poll interrupts Await.
 type stoppedLinks []linkheal.Stopped
 
-func (stoppedLinks) Error() string { return "links have stopped at a duplicate" }
+func (stoppedLinks) Error() string { return "replication has stopped at a duplicate key" }
 
 // Begin makes a Wait without contacting any server.
 func (r *Waiter) Begin(o Options) *Wait {
@@ -273,7 +273,7 @@ func (r *Waiter) resolve(ctx context.Context, links []linkheal.Stopped, o linkhe
 	}
 	if err == nil {
 		r.enabled(links)
-		r.Log.Warn("resolved duplicates that had stopped links", "links", links, "evidence", res.Evidence)
+		r.Log.Warn("resolved duplicate keys that had stopped replication", "links", links, "evidence", res.Evidence)
 	}
 	return err
 }
