@@ -26,7 +26,7 @@ func (s Status) WithFindingsOf(other Status) Status {
 	if s.State == Healthy && other.State != Unknown {
 		var reasons []string
 		for _, why := range other.Reasons {
-			reasons = append(reasons, why+" (says the agent of "+other.Agent+")")
+			reasons = append(reasons, why+" (reported by the agent of "+other.Agent+")")
 		}
 		s = s.worsened(other.State, reasons)
 	}

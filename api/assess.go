@@ -76,7 +76,7 @@ func assessRows(s Status) (out []Reason) {
 	if i := slices.IndexFunc(v.Rows, func(r DifferingRow) bool { return r.Undecided != "" }); i >= 0 {
 		why := "undecided: nothing shows which version of %s(%s) is right (%s); choose a node: healer verify --repair --prefer NODE --dry-run"
 		if v.Rows[i].Undecided == "shared_sequence" {
-			why = "undecided: %s(%s) is the number of different rows (%s); for the sequence and how to keep them all: healer verify --repair --dry-run"
+			why = "undecided: different rows were given the same key %s(%s) by a sequence (%s); to see which sequence, and how to keep all rows: healer verify --repair --dry-run"
 		}
 		out = append(out, critical("rows_undecided", why, v.Rows[i].Table, v.Rows[i].Key, v.Rows[i].Undecided))
 	}
@@ -96,12 +96,12 @@ func assessRows(s Status) (out []Reason) {
 	}
 	switch {
 	case v.Until.IsZero() && v.Obstacle != "":
-		out = append(out, degraded(s.whyUncompared(), "what %s writes is not compared with the other nodes: %s", v.Node, v.Obstacle))
+		out = append(out, degraded(s.whyUncompared(), "the writes on %s are not being compared with the other nodes: %s", v.Node, v.Obstacle))
 	case v.Obstacle != "" && s.At.Sub(v.Until) > obstructedLong:
-		out = append(out, degraded(s.whyUncompared(), "what %s has written since %s was not compared with the other nodes: %s",
+		out = append(out, degraded(s.whyUncompared(), "the writes on %s since %s have not been compared with the other nodes: %s",
 			v.Node, v.Until.UTC().Format(time.RFC3339), v.Obstacle))
 	case v.Behind != "":
-		out = append(out, degraded(s.whyUncompared(), "the comparison of what %s writes is over a minute behind: %s", v.Node, v.Behind))
+		out = append(out, degraded(s.whyUncompared(), "the comparison of the writes on %s with the other nodes is over a minute behind: %s", v.Node, v.Behind))
 	}
 	return out
 }
@@ -153,7 +153,7 @@ func lifeReason(n Node) Reason {
 	if n.Life == LifeReturning {
 		return r
 	}
-	return r.remedy("start its server and its agent, and it is taken back; if it is gone for good: healer node drop " + n.Name + " --dry-run")
+	return r.remedy("start its server and its agent, and it will rejoin; if it is gone for good: healer node drop " + n.Name + " --dry-run")
 }
 
 func nodeReasons(n Node) (out []Reason) {
@@ -164,13 +164,13 @@ func nodeReasons(n Node) (out []Reason) {
 	case !n.Reachable:
 		out = append(out, degraded("unreadable/"+n.Name, "%s: cannot be read: %s", n.Name, n.Problem).remedy("healer doctor"))
 	case n.Unwatched:
-		out = append(out, degraded("agent/"+n.Name, "%s: unwatched: its agent is gone, and its recovery slots are not moved forward", n.Name).remedy(start))
+		out = append(out, degraded("agent/"+n.Name, "%s: unwatched: its agent is down, so its recovery slots are not being advanced", n.Name).remedy(start))
 	case !n.AgentAlive:
-		out = append(out, degraded("agent/"+n.Name, "%s: its agent is not a live member", n.Name).remedy(start))
+		out = append(out, degraded("agent/"+n.Name, "%s: its agent is down or unreachable", n.Name).remedy(start))
 	}
 	out = append(out, conditionReasons(n)...)
 	if n.Life == LifeUp && len(n.Uncompared) > 0 {
-		out = append(out, degraded(absence(n.Name), "%s: %s, and is still to be compared", n.Name, topology.WhyOwed(n.Name, n.Uncompared)))
+		out = append(out, degraded(absence(n.Name), "%s: %s; its rows have yet to be compared with the other nodes", n.Name, topology.WhyOwed(n.Name, n.Uncompared)))
 	}
 	if !n.Reachable {
 		return out // the rest was not read
@@ -197,9 +197,9 @@ func subscriptionReasons(n Node) (out []Reason) {
 		case sub.TakenOver != "":
 			out = append(out, degraded(sub.TakenOver+"/"+link, "%s: the link from %s is being healed", n.Name, sub.Provider))
 		case !sub.Enabled && n.Joining && sub.Provider != "":
-			out = append(out, degraded(absence(n.Name), "%s: does not read from %s until it is readmitted or rebuilt", n.Name, sub.Provider))
+			out = append(out, degraded(absence(n.Name), "%s: does not replicate from %s until that node is readmitted or rebuilt", n.Name, sub.Provider))
 		case !sub.Enabled:
-			out = append(out, degraded("disabled/"+link, "%s: subscription %s is disabled, and not by healer", n.Name, sub.Name).remedy("healer doctor has the statement that enables it"))
+			out = append(out, degraded("disabled/"+link, "%s: subscription %s is disabled, and not by healer", n.Name, sub.Name).remedy("healer doctor shows the statement that enables it"))
 		}
 	}
 	return out
@@ -237,7 +237,7 @@ func assessControl(s Status) (out []Reason) {
 		case control.Maintenance:
 			out = append(out, degraded("maintenance/"+e.Subject, "%s: under maintenance until %s%s", e.Subject, e.Until.UTC().Format(time.RFC3339), saidBy(e)))
 		case control.QuorumWaiver:
-			out = append(out, degraded("quorum_waived", "the quorum is waived%s; commits wait for no other node until: healer quorum require", saidBy(e)))
+			out = append(out, degraded("quorum_waived", "the quorum is waived%s; commits do not wait for other nodes until you run: healer quorum require", saidBy(e)))
 		}
 	}
 	return out
@@ -258,7 +258,7 @@ func saidBy(e control.Entry) string {
 func assessWitnesses(s Status) (out []Reason) {
 	for _, w := range s.Witnesses {
 		if !w.AgentAlive {
-			out = append(out, degraded("agent/"+w.Name, "%s: the witness is not a live member", w.Name).remedy("start its agent"))
+			out = append(out, degraded("agent/"+w.Name, "%s: the witness is down or unreachable", w.Name).remedy("start its agent"))
 		}
 	}
 	return out
@@ -282,13 +282,14 @@ func assessSlots(s Status) (out []Reason) {
 		switch {
 		case sl.Kind == topology.SlotHistory && !sl.AtRisk: // no recovery needs it, and its agent replaces a lost one
 		case sl.WALStatus == "lost" && sl.Kind == topology.SlotMesh:
-			out = append(out, critical("slot_lost/"+sl.For, "%[1]s: slot %[2]s has lost its WAL: %[3]s gets nothing more of %[1]s until it has a new one: healer link heal --dry-run", sl.Node, sl.Name, sl.For))
+			out = append(out, critical("slot_lost/"+sl.For, "%[1]s: slot %[2]s has lost its WAL: "+
+				"%[3]s receives no changes from %[1]s until the slot is replaced: healer link heal --dry-run", sl.Node, sl.Name, sl.For))
 		case sl.WALStatus == "lost":
-			out = append(out, critical("slot_lost/"+sl.For, "%s: slot %s has lost its WAL: %s cannot be healed from here", sl.Node, sl.Name, sl.For).remedy("healer doctor"))
+			out = append(out, critical("slot_lost/"+sl.For, "%s: slot %s has lost its WAL: if a node is lost, the transactions that %s is missing cannot be replayed from this node", sl.Node, sl.Name, sl.For).remedy("healer doctor"))
 		case sl.WALStatus == "unreserved":
 			out = append(out, critical("slot_full/"+sl.For, "%s: slot %s is about to lose its WAL", sl.Node, sl.Name).remedy("raise max_slot_wal_keep_size there"))
 		case sl.AtRisk:
-			out = append(out, degraded("slot_full/"+sl.For, "%s: slot %s holds back %s of WAL", sl.Node, sl.Name, topology.SizeText(sl.RetainedBytes)).remedy("see that the disk has room, and why "+cmp.Or(sl.For, "the slot")+" is behind"))
+			out = append(out, degraded("slot_full/"+sl.For, "%s: slot %s retains %s of WAL", sl.Node, sl.Name, topology.SizeText(sl.RetainedBytes)).remedy("check that the disk has enough free space, and find out why "+cmp.Or(sl.For, "the slot")+" is behind"))
 		}
 	}
 	return out
@@ -312,8 +313,8 @@ func assessRecoverySlots(s Status) (out []Reason) {
 			}
 		}
 		if len(without) > 0 {
-			out = append(out, degraded("no_recovery_slot/"+n.Name, "%s: has no recovery slot for %s yet: if a node is lost now, a gap there may not be filled from here",
-				n.Name, strings.Join(without, ", ")).remedy("if it lasts: healer doctor"))
+			out = append(out, degraded("no_recovery_slot/"+n.Name, "%s: has no recovery slot for %s yet: if a node is lost now, this node may lack the WAL to replay missing transactions there",
+				n.Name, strings.Join(without, ", ")).remedy("if this persists: healer doctor"))
 		}
 	}
 	return out
@@ -343,7 +344,7 @@ func assessNATS(s Status) (out []Reason) {
 		}
 		out = append(out, degraded("events", "events: %s", why))
 	case !s.NATS.StreamReady:
-		out = append(out, degraded("events", "events: the stream has no leader"))
+		out = append(out, degraded("events", "events: the NATS stream has no leader"))
 	}
 	return out
 }

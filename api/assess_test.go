@@ -79,7 +79,7 @@ func TestAssess(t *testing.T) {
 		"a comparison that is behind": {
 			func(s *api.Status) { s.Verification = &api.Verification{Node: "n1", Until: s.At, Behind: "a limit"} },
 			api.Degraded,
-			[]string{"the comparison of what n1 writes is over a minute behind: a limit"},
+			[]string{"the comparison of the writes on n1 with the other nodes is over a minute behind: a limit"},
 		},
 		"a comparison that cannot advance": {
 			func(s *api.Status) {
@@ -89,7 +89,7 @@ func TestAssess(t *testing.T) {
 			api.Degraded,
 			[]string{
 				"the comparison of a whole table keeps failing: public.t: permission denied",
-				"what n1 has written since 1970-01-01T00:01:00Z was not compared with the other nodes: a lock",
+				"the writes on n1 since 1970-01-01T00:01:00Z have not been compared with the other nodes: a lock",
 			},
 		},
 		"back, and not compared yet": {
@@ -153,7 +153,7 @@ func TestAssess(t *testing.T) {
 		"agent away": {
 			func(s *api.Status) { s.Nodes[1].AgentAlive = false },
 			api.Degraded,
-			[]string{"n2: its agent is not a live member"},
+			[]string{"n2: its agent is down or unreachable"},
 		},
 		"an agent that hears nobody": {
 			func(s *api.Status) {
@@ -163,8 +163,8 @@ func TestAssess(t *testing.T) {
 			api.Critical,
 			[]string{
 				"there is no majority (no_majority): the agents of n2, n3 are down or out of reach, which leaves 1 of 3 members; start them",
-				"n2: its agent is not a live member", "n3: its agent is not a live member",
-				"n1: its agent has no contact with any other, although the servers of n2 and n3 answer: no loss can be detected. Start the agents, and let TCP and UDP through " +
+				"n2: its agent is down or unreachable", "n3: its agent is down or unreachable",
+				"n1: its agent has no contact with any other agent, although the servers of n2 and n3 answer, so no node failure can be detected. Start the agents, and allow TCP and UDP to their gossip addresses " +
 					"(n2 at db2:7941: connection refused; n3 at db3:7941: it answers, but does not get this one's gossip)",
 			},
 		},
@@ -174,7 +174,7 @@ func TestAssess(t *testing.T) {
 				s.Gossip.Missing = []api.MissingAgent{{Name: "n2", Addr: "db2:7941", Problem: "connection refused"}}
 			},
 			api.Degraded,
-			[]string{"n2: its agent is not a live member"},
+			[]string{"n2: its agent is down or unreachable"},
 		},
 		"not ready, fenced, disabled": {
 			func(s *api.Status) {
@@ -272,17 +272,17 @@ func TestAssess(t *testing.T) {
 			api.Critical,
 			[]string{
 				"n1: slot b is about to lose its WAL",
-				"n2: slot c has lost its WAL: n3 cannot be healed from here",
-				"n2: slot d has lost its WAL: n3 gets nothing more of n2 until it has a new one: healer link heal --dry-run",
-				"n1: slot a holds back 7 bytes of WAL",
+				"n2: slot c has lost its WAL: if a node is lost, the transactions that n3 is missing cannot be replayed from this node",
+				"n2: slot d has lost its WAL: n3 receives no changes from n2 until the slot is replaced: healer link heal --dry-run",
+				"n1: slot a retains 7 bytes of WAL",
 			},
 		},
 		"recovery slots in the making": {
 			func(s *api.Status) { s.Slots[0].Kind, s.Slots[5].Kind = topology.SlotSeed, topology.SlotSeed },
 			api.Degraded,
 			[]string{
-				"n1: has no recovery slot for n2 yet: if a node is lost now, a gap there may not be filled from here",
-				"n3: has no recovery slot for n2 yet: if a node is lost now, a gap there may not be filled from here",
+				"n1: has no recovery slot for n2 yet: if a node is lost now, this node may lack the WAL to replay missing transactions there",
+				"n3: has no recovery slot for n2 yet: if a node is lost now, this node may lack the WAL to replay missing transactions there",
 			},
 		},
 		"no recovery slots, because nothing is to be made": {
@@ -292,7 +292,7 @@ func TestAssess(t *testing.T) {
 			func(s *api.Status) { s.Slots, s.Nodes = nil, s.Nodes[:2] }, api.Healthy, []string{},
 		},
 		"NATS away":   {func(s *api.Status) { s.NATS = api.NATS{} }, api.Degraded, []string{"events: NATS is not connected"}},
-		"stream away": {func(s *api.Status) { s.NATS.StreamReady = false }, api.Degraded, []string{"events: the stream has no leader"}},
+		"stream away": {func(s *api.Status) { s.NATS.StreamReady = false }, api.Degraded, []string{"events: the NATS stream has no leader"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -327,9 +327,9 @@ func TestAssessDetection(t *testing.T) {
 	state, reasons := api.Assess(s)
 	want := []string{
 		"n1: under maintenance until 2026-01-02T03:04:05Z by ops: disk",
-		"n1: unwatched: its agent is gone, and its recovery slots are not moved forward",
+		"n1: unwatched: its agent is down, so its recovery slots are not being advanced",
 		"n2: some do not reach it (partitioned)",
-		"w1: the witness is not a live member",
+		"w1: the witness is down or unreachable",
 	}
 	if d := cmp.Diff(want, reasons); state != api.Degraded || d != "" {
 		t.Errorf("%s (-want +got):\n%s", state, d)

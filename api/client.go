@@ -61,13 +61,13 @@ func post(ctx context.Context, client *http.Client, addr, path, token string, in
 	}
 	answer, err := io.ReadAll(io.LimitReader(res.Body, maxPage+1))
 	if err := errors.Join(err, res.Body.Close()); err != nil {
-		return fmt.Errorf("the answer of %s broke off: %w", addr, err)
+		return fmt.Errorf("the response from %s was cut off: %w", addr, err)
 	}
 	if res.StatusCode != http.StatusOK {
 		return refusal(addr, res.Status, answer)
 	}
 	if err := json.Unmarshal(answer, out); err != nil {
-		return fmt.Errorf("%s does not answer %s as an agent does: is it the API of a healer agent?", addr, path)
+		return fmt.Errorf("%s gave an unexpected response to %s: is it the API of a healer agent?", addr, path)
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ func fetch(ctx context.Context, client *http.Client, addr, path string, codes []
 	}
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxPage+1))
 	if err := errors.Join(err, res.Body.Close()); err != nil {
-		return fmt.Errorf("the answer of %s broke off: %w", addr, err)
+		return fmt.Errorf("the response from %s was cut off: %w", addr, err)
 	}
 	if !slices.Contains(codes, res.StatusCode) {
 		return refusal(addr, res.Status, body)
@@ -103,7 +103,7 @@ func fetch(ctx context.Context, client *http.Client, addr, path string, codes []
 		return fmt.Errorf("the answer of %s is larger than %d bytes", addr, maxPage)
 	}
 	if err := json.Unmarshal(body, out); err != nil || !is() {
-		return fmt.Errorf("%s does not answer %s as an agent does: is it the API of a healer agent?", addr, path)
+		return fmt.Errorf("%s gave an unexpected response to %s: is it the API of a healer agent?", addr, path)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func FollowEvents(ctx context.Context, client *http.Client, addr string, from ti
 		}
 		e, err := events.Decode(data)
 		if err != nil {
-			return errors.Join(fmt.Errorf("the stream of %s: %w", addr, err), res.Body.Close())
+			return errors.Join(fmt.Errorf("the event stream of %s: %w", addr, err), res.Body.Close())
 		}
 		take(e)
 	}
@@ -53,5 +53,5 @@ func FollowEvents(ctx context.Context, client *http.Client, addr string, from ti
 	if err == nil {
 		err = io.ErrUnexpectedEOF
 	}
-	return fmt.Errorf("the stream of %s broke off: %w", addr, err)
+	return fmt.Errorf("the event stream of %s was cut off: %w", addr, err)
 }

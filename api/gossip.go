@@ -60,7 +60,7 @@ type SecondAgent struct {
 
 func assessGossip(s Status) (out []Reason) {
 	if p := s.Gossip.KeyProblem; p != "" {
-		out = append(out, degraded("gossip_keys/"+s.Agent, "gossip: the keys in use are not those of the file: %s", p))
+		out = append(out, degraded("gossip_keys/"+s.Agent, "gossip: the key file could not be loaded, so the previous keys stay in use: %s", p))
 	}
 	if second := s.Gossip.SecondAgent; second != nil {
 		out = append(out, degraded("second_agent/"+s.Agent, "%s: a second agent of this name runs at %s and is refused: stop it", s.Agent, second.Addr))
@@ -89,13 +89,13 @@ func (s Status) alone() string {
 		return ""
 	}
 	for _, m := range s.Gossip.Missing {
-		missing = append(missing, m.Name+" at "+m.Addr+": "+cmp.Or(m.Problem, "it answers, but does not get this one's gossip"))
+		missing = append(missing, m.Name+" at "+m.Addr+": "+cmp.Or(m.Problem, "it is reachable, but does not receive this agent's gossip"))
 	}
-	remedy := "Start the agents, and let TCP and UDP through (" + strings.Join(missing, "; ") + ")"
+	remedy := "Start the agents, and allow TCP and UDP to their gossip addresses (" + strings.Join(missing, "; ") + ")"
 	if _, differs := s.otherKey(); differs {
 		remedy = "Their gossip arrives, but is not encrypted with the same key: " + gossipkey.Remedy
 	}
-	return fmt.Sprintf("%s: its agent has no contact with any other, although the servers of %s answer: no loss can be detected. %s",
+	return fmt.Sprintf("%s: its agent has no contact with any other agent, although the servers of %s answer, so no node failure can be detected. %s",
 		s.Agent, strings.Join(answer, " and "), remedy)
 }
 

@@ -95,7 +95,7 @@ func (a authorizer) authorize(r *http.Request) (by string, denied *denial) {
 		return ByToken, nil
 	case hasCert && r.Header.Get("Authorization") == "":
 		return "", &denial{
-			http.StatusUnauthorized, "certificate_wrong", "the certificate of the request is not one of an operator, or is no longer valid",
+			http.StatusUnauthorized, "certificate_wrong", "the client certificate is not an operator's certificate, or is no longer valid",
 			"use a client certificate that is signed by the CA in the agents' `api.tls.client_ca_file`",
 		}
 	case want == "":
@@ -158,7 +158,7 @@ func change[In, Out any](a authorizer, do func(*http.Request, In) (Out, error)) 
 				problem(w, http.StatusRequestEntityTooLarge, "body_too_large", err.Error(), fmt.Sprintf("send at most %d bytes", maxRequest))
 				return
 			}
-			problem(w, http.StatusBadRequest, "bad_request", err.Error(), "send one JSON object as docs/operations.md has it")
+			problem(w, http.StatusBadRequest, "bad_request", err.Error(), "send one JSON object, as described in docs/operations.md")
 			return
 		}
 		out, err := do(r, in)

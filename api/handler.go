@@ -116,7 +116,7 @@ func readyChecks(s Status) []readyCheck {
 	if slices.ContainsFunc(s.Witnesses, func(w Witness) bool { return w.Name == s.Agent }) {
 		return []readyCheck{observed}
 	}
-	own := readyCheck{name: "node", why: s.Agent + " has not been read"}
+	own := readyCheck{name: "node", why: "the agent has not yet been able to query the server of " + s.Agent}
 	for _, n := range s.Nodes {
 		if n.Name == s.Agent {
 			own.ok = n.Reachable

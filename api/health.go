@@ -27,7 +27,7 @@ func FetchHealth(ctx context.Context, client *http.Client, addr string, ready bo
 	}
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxRequest))
 	if err := errors.Join(err, res.Body.Close()); err != nil {
-		return "", fmt.Errorf("the answer of %s broke off: %w", addr, err)
+		return "", fmt.Errorf("the response from %s was cut off: %w", addr, err)
 	}
 	answer = strings.TrimSpace(string(body))
 	if res.StatusCode != http.StatusOK {

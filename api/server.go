@@ -135,11 +135,11 @@ func listenFault(addr string, err error) error {
 	f := &topology.Fault{
 		Class: topology.Permanent, Code: "listen",
 		Err:  fmt.Errorf("the API cannot listen on %s: %w", addr, err),
-		Hint: "set this node's `api` in the cluster's file to an address of this machine",
+		Hint: "set this node's `api` in the configuration file to an address of this machine",
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
 		f.Code = "address_in_use"
-		f.Hint = "another process has the port, perhaps another agent: stop it, or change this node's `api` in the cluster's file"
+		f.Hint = "another process is using the port, perhaps another agent: stop it, or change this node's `api` in the configuration file"
 	}
 	return f
 }
@@ -166,7 +166,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	}
 	err := s.http.Shutdown(ctx)
 	if err != nil {
-		err = errors.Join(fmt.Errorf("the API was cut off: %w", err), s.http.Close())
+		err = errors.Join(fmt.Errorf("the API did not shut down cleanly, so its open connections were closed: %w", err), s.http.Close())
 	}
 	<-s.done
 	return errors.Join(err, s.err)

@@ -46,7 +46,7 @@ func newStreams(o Options) *streams {
 func (s *streams) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	want, err := wanted(r, time.Now())
 	if err != nil {
-		problem(w, http.StatusBadRequest, "bad_request", err.Error(), "see /openapi.yaml for what a stream can be asked for")
+		problem(w, http.StatusBadRequest, "bad_request", err.Error(), "see /openapi.yaml for the parameters of the event stream")
 		return
 	}
 	select {
@@ -54,13 +54,13 @@ func (s *streams) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer func() { <-s.open }()
 	default:
 		w.Header().Set("Retry-After", "5")
-		problem(w, http.StatusServiceUnavailable, "too_many_streams", fmt.Sprintf("%d readers of events are there already", maxStreams),
+		problem(w, http.StatusServiceUnavailable, "too_many_streams", fmt.Sprintf("this agent is already serving its maximum of %d event streams", maxStreams),
 			"read from another agent: all have the same events")
 		return
 	}
 	feed, err := s.src.Events(r.Context(), want.filter)
 	if err != nil {
-		problem(w, http.StatusServiceUnavailable, "no_events", "no events: "+err.Error(), "see `healer status` for what NATS lacks")
+		problem(w, http.StatusServiceUnavailable, "no_events", "no events: "+err.Error(), "see `healer status` for the problem with NATS")
 		return
 	}
 	out := sse{w: w, rc: http.NewResponseController(w)}
@@ -144,7 +144,7 @@ func wanted(r *http.Request, now time.Time) (request, error) {
 		at, id, ok := strings.Cut(last, "/")
 		then, err := time.Parse(time.RFC3339, at)
 		if !ok || err != nil {
-			return out, fmt.Errorf("the Last-Event-ID %q is none of this stream: send one as it came, or none", last)
+			return out, fmt.Errorf("the Last-Event-ID %q is not an ID of this stream: send an ID exactly as you received it, or omit the header", last)
 		}
 		out.known, out.filter.From = id, events.FromTime(then.Add(-overlap))
 	}

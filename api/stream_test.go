@@ -115,7 +115,7 @@ func TestFollowEvents(t *testing.T) {
 	var got []events.Kind
 	connected := 0
 	err := api.FollowEvents(t.Context(), http.DefaultClient, srv.Addr(), at.Add(-time.Hour), func() { connected++ }, func(e events.Event) { got = append(got, e.Kind()) })
-	if err == nil || !strings.Contains(err.Error(), "broke off") || connected != 1 {
+	if err == nil || !strings.Contains(err.Error(), "was cut off") || connected != 1 {
 		t.Errorf("connected %d times, %v", connected, err)
 	}
 	if !slices.Equal(got, []events.Kind{events.NodeFailed, events.RecoveryStep}) {

@@ -28,7 +28,7 @@ func (o overTLS) RoundTrip(r *http.Request) (*http.Response, error) {
 func assessCertificates(s Status) (out []Reason) {
 	for _, c := range s.Certificates {
 		if c.Problem != "" {
-			out = append(out, degraded("certificate/"+s.Agent, "%s: the certificate in use is not that of the files: %s", c.Door, c.Problem))
+			out = append(out, degraded("certificate/"+s.Agent, "%s: the certificate files could not be loaded, so the previous certificate stays in use: %s", c.Door, c.Problem))
 		}
 	}
 	return out

@@ -32,7 +32,7 @@ func (r *reader) checkUnique(c *Config) {
 			seen[what+key] = path
 			return
 		}
-		r.problem(path, fmt.Sprintf("%s is that of %s", shown, first), "give each its own")
+		r.problem(path, fmt.Sprintf("%s is already used by %s", shown, first), "use a different value for each")
 	}
 	member := func(p, name, gossip, api string, nats NodeNATS) {
 		once("name", name, p+"name", fmt.Sprintf("the name %q", name))
@@ -111,10 +111,10 @@ func (r *reader) checkSlotNames(c *Config) {
 func (r *reader) checkDetection(d Detection) {
 	const at = "detection."
 	r.longer(at+"silent_after", d.SilentAfter, at+"probe_timeout", d.ProbeTimeout, 0,
-		"one slow answer would already be silence")
+		"a single slow answer would count as no answer")
 	r.longer(at+"evidence_ttl", d.EvidenceTTL, at+"probe_timeout", d.ProbeTimeout, d.ProbeInterval,
 		"a report would expire before a slow probe renews it")
-	r.atLeast(at+"hold_down_max", d.HoldDownMax, at+"hold_down", d.HoldDown, "a hold-down would begin above its greatest length")
+	r.atLeast(at+"hold_down_max", d.HoldDownMax, at+"hold_down", d.HoldDown, "the first hold-down would be longer than the maximum")
 	r.atLeast(at+"flap_window", d.FlapWindow, at+"hold_down_max", d.HoldDownMax, "the failures would be forgotten before the hold-down is over")
 	r.longer(at+"gossip.probe_interval", d.Gossip.ProbeInterval, at+"gossip.probe_timeout", d.Gossip.ProbeTimeout, 0,
 		"a probe would still wait when the next one starts")
@@ -134,10 +134,10 @@ func (r *reader) longer(long string, l time.Duration, brief string, b, more time
 		return
 	}
 	if _, given := r.at[long]; given {
-		r.problem(long, fmt.Sprintf("%s is too short beside %s (%s): %s", short(l), brief, short(b), why),
+		r.problem(long, fmt.Sprintf("%s is too short compared with %s (%s): %s", short(l), brief, short(b), why),
 			"use more than "+short(b+more))
 		return
 	}
-	r.problem(brief, fmt.Sprintf("%s is too long beside %s (%s): %s", short(b), long, short(l), why),
+	r.problem(brief, fmt.Sprintf("%s is too long compared with %s (%s): %s", short(b), long, short(l), why),
 		fmt.Sprintf("make it shorter, or set %s to more than %s", long, short(b+more)))
 }

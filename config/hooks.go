@@ -48,7 +48,7 @@ func (v value) eventHook() {
 	}
 	for _, key := range []string{"from", "after"} {
 		if v.has(key) {
-			v.r.problem(v.path+"."+key, "is for a service", "remove it")
+			v.r.problem(v.path+"."+key, "applies only to a hook with `service`", "remove it")
 		}
 	}
 	switch {
@@ -60,7 +60,7 @@ func (v value) eventHook() {
 		v.r.report(v.r.at[v.path], v.path+".secret_file", "is missing",
 			"name a file with a secret that the receiver knows too, such as /etc/healer/webhook.secret: bodies are signed with it")
 	case v.has("exec") && v.has("secret_file"):
-		v.r.problem(v.path+".secret_file", "is for a webhook", "remove it")
+		v.r.problem(v.path+".secret_file", "applies only to a hook with `webhook`", "remove it")
 	}
 }
 
@@ -95,7 +95,7 @@ func argv(dst *[]string) func(value) {
 		case n == 0:
 			v.bad("names no program", "write its absolute path first, such as [/usr/local/bin/page, --team, db]")
 		case len(*dst) == n && !filepath.IsAbs((*dst)[0]):
-			v.bad(show((*dst)[0])+" is not an absolute path", "write it from the root on, such as /usr/local/bin/page; there is no shell")
+			v.bad(show((*dst)[0])+" is not an absolute path", "write the full path, such as /usr/local/bin/page; no shell is used")
 		}
 	}
 }

@@ -29,7 +29,7 @@ func readFile(path string) ([]byte, error) {
 func tooLarge(name string) error {
 	return &Error{Problems: []Problem{{
 		File: name, Message: fmt.Sprintf("is larger than %d KiB", maxFileBytes>>10),
-		Remedy: "name the cluster's file with --config: it has a few lines for each node",
+		Remedy: "check that --config names Healer's configuration file, which has only a few lines for each node",
 	}}}
 }
 

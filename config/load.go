@@ -29,7 +29,7 @@ func Load(path string, check DSNCheck) (*Config, error) {
 		}
 		return nil, &Error{Problems: []Problem{{
 			File: path, Message: "cannot be read: " + err.Error(),
-			Remedy: "name the cluster's file with --config",
+			Remedy: "name the configuration file with --config",
 		}}}
 	}
 	return Parse(path, src, check)

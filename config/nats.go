@@ -43,12 +43,12 @@ func (r *reader) checkAccess(n NATS) {
 	r.together("nats.tls", "cert_file", "key_file")
 	if n.URL != "" {
 		for _, name := range given("reader_token_file") {
-			r.problem("nats."+name, "is for the embedded NATS", "remove it; an external one has users of its own")
+			r.problem("nats."+name, "applies only to the embedded NATS server", "remove it; an external NATS server manages its own users")
 		}
 		return
 	}
 	for _, name := range given("creds_file", "nkey_file", "user") {
-		r.problem("nats."+name, "is for an external NATS", "set nats.url, or remove it; the embedded one supports only token_file and reader_token_file")
+		r.problem("nats."+name, "applies only to an external NATS server", "set nats.url, or remove it; the embedded one supports only token_file and reader_token_file")
 	}
 	if len(given("reader_token_file")) > 0 && n.TokenFile == "" {
 		r.problem("nats.reader_token_file", "needs token_file", "add token_file: without it everybody may write")
@@ -59,7 +59,7 @@ func (r *reader) checkAccess(n NATS) {
 	for _, name := range []string{"ca_file", "cert_file", "key_file"} {
 		if len(given("tls."+name)) == 0 {
 			r.report(r.at["nats.tls"], "nats.tls."+name, "is missing",
-				"name it: the embedded servers authenticate each other by certificates; a client that only reads can use nats.url")
+				"add it: the embedded servers authenticate each other by certificates; a client that only reads can use nats.url")
 		}
 	}
 }
@@ -73,7 +73,7 @@ func secretPath(dst *string) func(value) {
 		case !ok || s == "":
 		case !filepath.IsAbs(s):
 			v.bad("is not the absolute path of a file",
-				"write the secret into a file that only the agent's user can read, and its name here, from the root on")
+				"write the secret into a file that only the agent's user can read, and put the file's absolute path here")
 		default:
 			*dst = s
 		}

@@ -199,7 +199,7 @@ func (r *reader) plain(n ast.Node, path string) (ast.Node, bool) {
 	default:
 		return n, true
 	}
-	r.report(n.GetToken(), path, "is "+what+", which this file does not use", "write the value out")
+	r.report(n.GetToken(), path, "is "+what+", which Healer does not support", "write the value out")
 	return nil, false
 }
 

@@ -26,7 +26,7 @@ func (v value) word() (string, bool) {
 	case ast.ScalarNode:
 		return n.GetToken().Value, true
 	}
-	v.bad("is "+kindOf(v.node)+", not a single value", "write one value behind the colon")
+	v.bad("is "+kindOf(v.node)+", not a single value", "write one value after the colon")
 	return "", false
 }
 

@@ -175,7 +175,7 @@ func recovery(c *Recovery) func(value) {
 				choice{word: string(LastUpdateWins)}, choice{word: string(ApplyRemote)},
 				choice{word: string(KeepLocal)}, choice{word: string(StopAtConflict)},
 				choice{word: "first_update_wins", refused: "is not supported in this release"},
-				choice{word: "error", refused: "is called stop here"})},
+				choice{word: "error", refused: `is called "stop" in Healer`})},
 			{name: "fallback", read: oneOf(&c.Fallback, choice{word: string(RefuseGap)}, choice{word: string(CarryRows)})},
 			{name: "ddl", read: oneOf(&c.DDL, choice{word: string(StopAtDDL)}, choice{word: string(ApplyDDL)})},
 			{name: "readmit", read: oneOf(&c.Readmit, choice{word: string(ReadmitByHand)}, choice{word: string(ReadmitByAgents)})},
@@ -201,7 +201,7 @@ func window(dst *Window) func(value) {
 		begin, beginErr := time.Parse("15:04", strings.TrimSpace(from))
 		end, endErr := time.Parse("15:04", strings.TrimSpace(to))
 		if !both || beginErr != nil || endErr != nil || begin.Equal(end) {
-			v.bad(show(s)+" is not a part of the day", "write two times with a dash between them, such as \"01:00-05:00\"")
+			v.bad(show(s)+" is not a time range", "write two times with a dash between them, such as \"01:00-05:00\"")
 			return
 		}
 		midnight := begin.Truncate(24 * time.Hour)
@@ -243,7 +243,7 @@ func path(dst *string) func(value) {
 		switch {
 		case !ok || s == "":
 		case !filepath.IsAbs(s):
-			v.bad(show(s)+" is not an absolute path", "write it from the root on, such as /etc/healer/ca.pem")
+			v.bad(show(s)+" is not an absolute path", "write the full path, such as /etc/healer/ca.pem")
 		default:
 			*dst = s
 		}
@@ -256,7 +256,7 @@ func keyFile(dst *string) func(value) {
 	return func(v value) {
 		s, _ := v.word()
 		if raw, err := base64.StdEncoding.DecodeString(s); err == nil && len(raw) >= 16 {
-			v.bad("is a key and not the name of a file of keys",
+			v.bad("is a key, but must be the path of a key file",
 				"write the key into a file that only the agent's user can read, and its name here, such as /etc/healer/gossip.keys")
 			return
 		}

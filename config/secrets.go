@@ -30,7 +30,7 @@ func directory(dst *string) func(value) {
 		}
 		abs, err := filepath.Abs(s)
 		if err != nil {
-			v.bad("cannot be resolved: "+err.Error(), "write it from the root on, such as /etc/healer/secrets")
+			v.bad("cannot be resolved: "+err.Error(), "write the full path, such as /etc/healer/secrets")
 		}
 		*dst = abs
 	}

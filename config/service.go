@@ -25,7 +25,7 @@ const (
 func (v value) serviceHook(h *Hook) {
 	for _, key := range []string{"on", "exec"} {
 		if v.has(key) {
-			v.r.problem(v.path+"."+key, "cannot be combined with service", "remove it: a service is told of incidents, not of events")
+			v.r.problem(v.path+"."+key, "cannot be combined with service", "remove it: a service is notified of incidents, not of single events")
 		}
 	}
 	missing := func(key, remedy string) {
@@ -37,7 +37,7 @@ func (v value) serviceHook(h *Hook) {
 	case Slack:
 		missing("secret_file", "name a file with the URL of Slack's incoming webhook, such as /etc/healer/slack.url")
 		if v.has("webhook") {
-			v.r.problem(v.path+".webhook", "is a secret with Slack", "write it into the file of secret_file instead")
+			v.r.problem(v.path+".webhook", "must not be set for Slack, whose URL is a secret", "write the URL into the file that secret_file names")
 		}
 	case PagerDuty:
 		missing("secret_file", "name a file with the integration key, such as /etc/healer/pagerduty.key")

@@ -62,7 +62,7 @@ func (r *reader) reportInvisible(tk *token.Token, field string) bool {
 	odd := []rune(line[at:])[0]
 	place := *tk
 	place.Position = &token.Position{Line: tk.Position.Line, Column: len([]rune(line[:at])) + 1}
-	r.report(&place, field, fmt.Sprintf("has a character that cannot be seen, U+%04X, as text copied from a web page or a chat has it", odd),
+	r.report(&place, field, fmt.Sprintf("has an invisible character, U+%04X, which often comes with text copied from a web page or a chat", odd),
 		"delete it, and type a space where one belongs")
 	return true
 }

@@ -152,7 +152,7 @@ func (e Entry) validate() error {
 		}
 	}
 	if !e.Until.IsZero() && !e.Ended && !e.Until.After(e.At) {
-		return fmt.Errorf("until %s is not after at %s: let it end later", e.Until.Format(time.RFC3339), e.At.Format(time.RFC3339))
+		return fmt.Errorf("until %s is not after at %s: choose a later end time", e.Until.Format(time.RFC3339), e.At.Format(time.RFC3339))
 	}
 	return nil
 }

@@ -105,7 +105,7 @@ func NewJudge(self string, members []string, rules Rules, prior map[string]Prior
 			n.open, n.lost, n.openedAt = true, p.Identity, now
 		}
 		n.verdict = Verdict{
-			Node: m, Life: LifeUnknown, Reason: "no evidence yet", At: now,
+			Node: m, Life: LifeUnknown, Reason: "no probe results yet", At: now,
 			Episode: p.Episode, Identity: p.Identity, Open: p.Failed, Incarnation: Incarnation(p.Identity, p.Episode),
 		}
 		j.nodes[m] = n

@@ -99,17 +99,17 @@ func (j *Judge) reason(t tally, v Verdict) string {
 		}
 		parts = append(parts, "PostgreSQL answers "+observers(t.refuting))
 		if v.Life == LifeReturning {
-			parts = append(parts, "it failed before and waits to be admitted")
+			parts = append(parts, "it failed earlier and has not been accepted back yet")
 		}
 	case len(t.fresh) == 0:
-		return "no fresh evidence"
+		return "no recent probe results"
 	}
 	if len(t.accusing) > 0 {
 		parts = append(parts, fmt.Sprintf("%s (%d of %d members, %d needed)",
 			j.accusations(t.accusing), len(t.counted), len(j.voters), j.votesNeeded(t)))
 	}
 	if len(parts) == 0 {
-		return "the evidence says nothing about it"
+		return "the probe results do not show whether the node is up"
 	}
 	return strings.Join(parts, "; ")
 }
@@ -152,7 +152,7 @@ func paused() abstention {
 }
 
 func maintenance(s Suspension) abstention {
-	return abstention{Maintained, "no failure is concluded until " + s.Until.UTC().Format(time.RFC3339) + ": " + s.Text}
+	return abstention{Maintained, "the node will not be declared failed until " + s.Until.UTC().Format(time.RFC3339) + ": " + s.Text}
 }
 
 func tooEarly(grace time.Duration) abstention {
@@ -160,10 +160,10 @@ func tooEarly(grace time.Duration) abstention {
 }
 
 func failingOver(grace time.Duration) abstention {
-	return abstention{text: fmt.Sprintf("it may be failing over to a standby of its own: no failure is concluded within %s", grace)}
+	return abstention{text: fmt.Sprintf("the node may be failing over to its standby, so it will not be declared failed for %s", grace)}
 }
 
 func heldReason(v Verdict) string {
-	return fmt.Sprintf("it failed %d times lately and is held down until it has answered for %s without a break",
+	return fmt.Sprintf("it failed %d times recently, and counts as failed until it has answered for %s without a break",
 		len(v.Failures), v.HoldDown)
 }

@@ -79,7 +79,7 @@ func (f Filter) Check() error {
 		case t == ">" && i != len(tokens)-1:
 			return fmt.Errorf("pattern %q of event kinds has > before its end", f.Kinds)
 		case t != "*" && t != ">" && !isToken(t):
-			return fmt.Errorf("pattern %q of event kinds: %q is no token (a-z, 0-9, - and _)", f.Kinds, t)
+			return fmt.Errorf("pattern %q of event kinds: %q is not a valid token (a-z, 0-9, - and _)", f.Kinds, t)
 		}
 	}
 	for k := range severities() {

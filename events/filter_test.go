@@ -43,8 +43,8 @@ func TestFilterCheckNamesTheMistake(t *testing.T) {
 		"node..failed": "empty token",
 		".":            "empty token",
 		"node.>.x":     "> before its end",
-		"node.f*":      "is no token",
-		"node. failed": "is no token",
+		"node.f*":      "is not a valid token",
+		"node. failed": "is not a valid token",
 		"coffee.*":     "matches no kind",
 		"node":         "matches no kind",
 	} {

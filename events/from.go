@@ -18,7 +18,7 @@ func ParseFrom(s string, now time.Time) (From, error) {
 	}
 	if d, ok := ago(s); ok {
 		if d <= 0 {
-			return From{}, fmt.Errorf("%q is not in the past: use a length above zero, such as 1h", s)
+			return From{}, fmt.Errorf("%q is not in the past: use a duration above zero, such as 1h", s)
 		}
 		return FromTime(now.Add(-d)), nil
 	}
@@ -28,7 +28,7 @@ func ParseFrom(s string, now time.Time) (From, error) {
 		}
 		return FromTime(at), nil
 	}
-	return From{}, fmt.Errorf("%q is no beginning: use how long ago (90s, 1h, 7d), a time (2026-01-31T15:00:00Z), all, or now", s)
+	return From{}, fmt.Errorf("%q is not a valid start: use how long ago (90s, 1h, 7d), a time (2026-01-31T15:00:00Z), all, or now", s)
 }
 
 // ago reads a duration, also in whole days.

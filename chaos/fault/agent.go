@@ -38,7 +38,7 @@ func agentWipe(ctx context.Context, w World, f Fault, a *Active) error {
 
 func ended(g Agent, a *Active) error {
 	if g.Running() {
-		return errors.New("its agent still runs")
+		return errors.New("the node's agent is still running")
 	}
 	a.Proof = "the agent's process is reaped"
 	return nil
@@ -95,7 +95,7 @@ func clockStep(ctx context.Context, w World, f Fault, a *Active) error {
 		return err
 	}
 	if off := time.Until(said) - f.Offset; off.Abs() > clockSlack {
-		return fmt.Errorf("its clock says %s", said)
+		return fmt.Errorf("the agent's clock was not shifted: it reports %s", said)
 	}
 	a.Proof = "its HTTP server says that it is " + said.UTC().Format(time.RFC3339)
 	return nil

@@ -147,7 +147,7 @@ func (f Fault) Check(nodes []string) []error {
 	for _, p := range f.parameters() {
 		switch {
 		case p.set && !slices.Contains(k.Takes, p.name):
-			errs = append(errs, fmt.Errorf("%s %q: %s does not take it: leave it out; it takes %s", p.name, p.text, f.Kind, strings.Join(k.Takes, ", ")))
+			errs = append(errs, fmt.Errorf("%s %q: %s does not take this parameter; it takes %s", p.name, p.text, f.Kind, strings.Join(k.Takes, ", ")))
 		case !p.set && slices.Contains(k.Requires, p.name):
 			errs = append(errs, fmt.Errorf("%s is missing: %s needs it%s", p.name, f.Kind, among(choices(p.name, nodes))))
 		case p.set:

@@ -38,7 +38,7 @@ func Inject(ctx context.Context, w World, f Fault) (*Active, error) {
 		return a, fmt.Errorf("%s: %w", f, err)
 	}
 	if a.Proof == "" {
-		return a, fmt.Errorf("%s: nothing shows that it took effect", f)
+		return a, fmt.Errorf("%s: cannot confirm that the fault took effect", f)
 	}
 	return a, nil
 }

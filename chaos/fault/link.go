@@ -95,7 +95,7 @@ func prove(ctx context.Context, wire Wire, b Bend) (string, error) {
 			return "", fmt.Errorf("%w: %w", ErrMoot, err)
 		}
 		if took < slow {
-			return "", fmt.Errorf("a probe took %s and not %s: %w", took, slow, err)
+			return "", fmt.Errorf("the link was not slowed down: a probe took %s instead of %s: %w", took, slow, err)
 		}
 		return fmt.Sprintf("a sign of life took %s", took.Round(time.Millisecond)), nil
 	}
@@ -105,7 +105,7 @@ func prove(ctx context.Context, wire Wire, b Bend) (string, error) {
 	took, err := wire.Probe(ctx, cutProbe)
 	switch {
 	case err == nil:
-		return "", fmt.Errorf("it answered after %s: %w", took, err)
+		return "", fmt.Errorf("the link was not cut: a probe was answered after %s: %w", took, err)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return "no sign of life", nil
 	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET), errors.Is(err, io.EOF):

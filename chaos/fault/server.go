@@ -33,7 +33,7 @@ func serverKill(ctx context.Context, w World, f Fault, a *Active) error {
 
 func down(s Server, a *Active) error {
 	if s.Running() {
-		return errors.New("its server still runs")
+		return errors.New("the node's server is still running")
 	}
 	a.Proof = "no process of the server is left"
 	return nil
@@ -193,7 +193,7 @@ func nodeKill(ctx context.Context, w World, f Fault, a *Active) error {
 		return err
 	}
 	if g.Running() {
-		return errors.New("its agent still runs")
+		return errors.New("the node's agent is still running")
 	}
 	err = down(s, a)
 	a.Proof = "no process of server and agent is left"
@@ -262,7 +262,7 @@ func snapshot(ctx context.Context, s Server) error {
 func end(ctx context.Context, db Database) (string, error) {
 	at, err := db.Texts(ctx, `select pg_current_wal_insert_lsn()::text`)
 	if err == nil && len(at) != 1 {
-		err = errors.New("the end of its log is unknown")
+		err = errors.New("cannot read the server's current WAL position")
 	}
 	if err != nil {
 		return "", err

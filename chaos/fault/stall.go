@@ -69,7 +69,7 @@ func tableLock(ctx context.Context, w World, f Fault, a *Active) error {
 			return err
 		}
 		if len(waiting) == 0 {
-			return fmt.Errorf("nobody waits for %s on %s", Drift, f.Node)
+			return fmt.Errorf("no session is waiting for a lock on %s on %s", Drift, f.Node)
 		}
 		a.Proof = "process " + waiting[0] + " waits for the lock"
 		return nil

@@ -107,7 +107,7 @@ type Disk interface {
 }
 
 // ErrUnable is the error of a world that cannot make a fault.
-var ErrUnable = errors.New("this fault cannot be made here")
+var ErrUnable = errors.New("this fault cannot be injected here")
 
 // ErrMoot is the error of a fault without a target: the connection, the process or the
 // server has already ended.

@@ -42,7 +42,7 @@ func between(path, begin, end, text string) error {
 	before, rest, begins := bytes.Cut(b, []byte(begin))
 	_, after, ends := bytes.Cut(rest, []byte(end))
 	if !begins || !ends {
-		return fmt.Errorf("%s has no place between %s and %s", path, begin, end)
+		return fmt.Errorf("%s has no section between %s and %s", path, begin, end)
 	}
 	return os.WriteFile(path, fmt.Appendf(nil, "%s%s\n\n%s\n%s%s", before, begin, text, end, after), 0o600)
 }

@@ -65,7 +65,7 @@ func TestRewrite(t *testing.T) {
 	if err := os.WriteFile(path, []byte("no marks"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := report.Rewrite(path, nil); err == nil || !strings.Contains(err.Error(), "no place between") {
+	if err := report.Rewrite(path, nil); err == nil || !strings.Contains(err.Error(), "no section between") {
 		t.Errorf("a document without the marks: %v", err)
 	}
 }

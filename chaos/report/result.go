@@ -116,7 +116,7 @@ func Read(r io.Reader) ([]Result, error) {
 			return all, nil
 		}
 		if err == nil && (x.Nodes < 1 || x.PG < 1) {
-			err = fmt.Errorf("nodes is %d and pg is %d: this is no result of a run", x.Nodes, x.PG)
+			err = fmt.Errorf("nodes is %d and pg is %d: this is not the result of a chaos run", x.Nodes, x.PG)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("result %d: %w", len(all)+1, err)

@@ -94,7 +94,7 @@ func (s *Scenario) checkChores() (errs []error) {
 			errs = append(errs, fmt.Errorf("schedule[%d].fault %s: it needs clients: leave out workload.none", i, e.Kind))
 		}
 		if e.Kind.Reshapes() && e.Node != "" && !s.recovers(e.Node) {
-			errs = append(errs, fmt.Errorf("schedule[%d].node %q: after %s only a recovery can apply what %s lacks of it: add a %s or %s of it with until: %s",
+			errs = append(errs, fmt.Errorf("schedule[%d].node %q: after %s, only a recovery can apply the changes that %s is missing from this node: add a %s or %s of this node with until: %s",
 				i, e.Node, e.Kind, e.Peer, fault.ServerKill, fault.NodeKill, events.RecoveryVerified))
 		}
 	}

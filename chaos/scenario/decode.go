@@ -20,7 +20,7 @@ type decoder struct{ errs []error }
 func unmarshal(src []byte, into any) []error {
 	f, err := parser.ParseBytes(src, 0)
 	if err != nil {
-		return []error{fmt.Errorf("this is no YAML: %w", err)}
+		return []error{fmt.Errorf("this is not valid YAML: %w", err)}
 	}
 	if len(f.Docs) != 1 || f.Docs[0].Body == nil {
 		return []error{fmt.Errorf("the file has %d documents: it must have one", len(f.Docs))}

@@ -64,7 +64,7 @@ func (x Expect) check(nodes []string) []error {
 	for field, kinds := range map[string][]string{"events": x.Events, "never": x.Never} {
 		for _, k := range kinds {
 			if !known(k) {
-				errs = append(errs, fmt.Errorf("expect.%s %q: use a kind of events of docs/events.md", field, k))
+				errs = append(errs, fmt.Errorf("expect.%s %q: use an event kind from docs/events.md", field, k))
 			}
 		}
 	}
@@ -74,7 +74,7 @@ func (x Expect) check(nodes []string) []error {
 		}
 	}
 	if x.RTO < 0 {
-		errs = append(errs, fmt.Errorf("expect.rto %s: use a length above zero", x.RTO))
+		errs = append(errs, fmt.Errorf("expect.rto %s: use a duration above zero", x.RTO))
 	}
 	return errs
 }

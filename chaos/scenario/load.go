@@ -212,7 +212,7 @@ func (e Event) check(nodes []string) []error {
 		errs = append(errs, fmt.Errorf("for %s: use 0s to 24h", e.For))
 	}
 	if e.Until != "" && (!known(e.Until) || e.For == 0) {
-		errs = append(errs, fmt.Errorf("until %q: use a kind of events of docs/events.md, and limit the wait with for", e.Until))
+		errs = append(errs, fmt.Errorf("until %q: use an event kind from docs/events.md, and limit the wait with for", e.Until))
 	}
 	kind, step := strings.CutPrefix(e.After, "step ")
 	switch {
@@ -220,7 +220,7 @@ func (e Event) check(nodes []string) []error {
 	case step && !slices.Contains(steps(), kind):
 		errs = append(errs, fmt.Errorf("after %q: the steps are %s", e.After, strings.Join(steps(), ", ")))
 	case !step && !known(kind):
-		errs = append(errs, fmt.Errorf("after %q: use a kind of events of docs/events.md, or \"step\" with one of %s", e.After, strings.Join(steps(), ", ")))
+		errs = append(errs, fmt.Errorf(`after %q: use an event kind from docs/events.md, or "step" with one of %s`, e.After, strings.Join(steps(), ", ")))
 	}
 	if e.placed() && e.Node == e.Peer {
 		errs = append(errs, fmt.Errorf("peer %q: it is the node itself: name another role", e.Peer))
@@ -231,7 +231,7 @@ func (e Event) check(nodes []string) []error {
 			continue
 		}
 		if !slices.Contains(places(), Role(*name)) && (!IsRole(*name) || e.After == "") {
-			errs = append(errs, fmt.Errorf("node %q: the roles are %s, and need an after: that tells who has them", *name, strings.Join(roles(), ", ")))
+			errs = append(errs, fmt.Errorf("node %q: the roles are %s, and need an after: that determines which nodes have them", *name, strings.Join(roles(), ", ")))
 		}
 		*name = "" // it represents any node
 		if len(nodes) > 1 {

@@ -97,7 +97,7 @@ func (r *run) converge(ctx context.Context) {
 }
 
 // unlisted matches a report of more rows in doubt than a status lists.
-var unlisted = regexp.MustCompile(`values of the old one in (all rows|the rows with [^;]*, and \d+ more)`)
+var unlisted = regexp.MustCompile(`unconverted values may remain in (all rows|the rows with [^;]*, and \d+ more)`)
 
 // names reports whether a status has a line with the table and the key of a row, or one that doubts its whole column.
 func names(status string, w app.Wrong) bool {

@@ -8,7 +8,7 @@ import (
 
 func TestNames(t *testing.T) {
 	t.Parallel()
-	const doubts = "column price of app.product has changed its meaning, and may have values of the old one in "
+	const doubts = "a migration converted column price of app.product while other nodes were writing to the table; unconverted values may remain in "
 	price, lost := app.Wrong{Table: "product", Key: "7", Detail: `n1 has "a at a wrong price"`}, app.Wrong{Table: "product", Key: "7", Detail: "n1 lacks it"}
 	for _, c := range []struct {
 		rows  string

@@ -219,7 +219,7 @@ func (k *labCache) play(ctx context.Context, s *scenario.Scenario) (report.Resul
 	}
 	line.Kept = filepath.Join(k.o.Keep, s.Name)
 	if err := keep(line.Kept, s, out, line, k.lab); err != nil {
-		return line, fmt.Errorf("keep what failed: %w", err)
+		return line, fmt.Errorf("save the files of the failed run: %w", err)
 	}
 	k.close() // other runs must not use what a failure has left
 	return line, nil

@@ -71,7 +71,7 @@ func (w *Workload) ask(ctx context.Context, node, kind string) (int, error) {
 	case t.Outcome != history.Committed:
 		return 0, errors.New(t.Error)
 	case rows == 0:
-		return 0, fmt.Errorf("%s may write no row now", node)
+		return 0, fmt.Errorf("%s has no row that it may write at the moment", node)
 	}
 	return rows, nil
 }

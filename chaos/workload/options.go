@@ -114,7 +114,7 @@ func (o *Options) complete() error {
 			*f.value = f.or
 		}
 		if *f.value < 0 {
-			return fmt.Errorf("workload: %s is %s: use a length above zero", f.name, *f.value)
+			return fmt.Errorf("workload: %s is %s: use a duration above zero", f.name, *f.value)
 		}
 	}
 	if o.Start.IsZero() {
@@ -133,7 +133,7 @@ func (r Rates) Validate() error {
 		sum += f.rate
 	}
 	if sum > 100 {
-		return fmt.Errorf("workload: the rates add up to %d: use at most 100 of a hundred", sum)
+		return fmt.Errorf("workload: the rates add up to %d: the sum must be at most 100", sum)
 	}
 	return nil
 }

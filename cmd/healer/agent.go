@@ -86,7 +86,7 @@ func reloadOnHangup(ctx context.Context, file string, log *slog.Logger) (_ <-cha
 				deliver = nil
 			case <-hangups:
 				if c, err := config.Load(file, checkDSN); err != nil {
-					log.Error("the configuration is not reloaded", "error", err)
+					log.Error("cannot reload the configuration; the previous one stays in use", "error", err)
 				} else {
 					next, deliver = c, files
 				}

@@ -307,7 +307,7 @@ func (v *vault) stored() {
 			info, err := d.Info()
 			if err != nil || d.IsDir() {
 				if err == nil && strings.HasPrefix(d.Name(), "n") && info.Mode().Perm() != 0o700 {
-					v.t.Errorf("%s has the mode %s", path, info.Mode().Perm())
+					v.t.Errorf("%s has mode %s", path, info.Mode().Perm())
 				}
 				return nil
 			}

@@ -27,7 +27,7 @@ func (g *Gossip) SendBallot() {
 	m := message{From: g.cfg.Self, ID: g.roster.self.ID, Ballot: g.cfg.ownBallot()}
 	b, err := encode(m)
 	if err != nil {
-		g.log.Warn("a ballot was not sent", "error", err)
+		g.log.Warn("cannot send this agent's vote for the primary", "error", err)
 		return
 	}
 	g.sendAll([][]byte{b})

@@ -153,9 +153,9 @@ func (g *Gossip) handleConflict(k Conflict) {
 		return
 	}
 	if k.Refused.ID == g.roster.self.ID {
-		g.log.Error("another agent uses the name of this one: this one takes no part", "name", k.Name, "holder", k.Holder.Addr, "since", k.Holder.Since)
+		g.log.Error("another agent is already running with this agent's name, so this agent stays inactive", "name", k.Name, "holder", k.Holder.Addr, "since", k.Holder.Since)
 	} else {
-		g.log.Error("a second agent uses the name of this one: the second is refused", "name", k.Name, "second", k.Refused.Addr, "since", k.Refused.Since)
+		g.log.Error("a second agent was started with this agent's name, and was refused", "name", k.Name, "second", k.Refused.Addr, "since", k.Refused.Since)
 	}
 	if g.cfg.OnConflict != nil {
 		g.done.Go(func() { g.cfg.OnConflict(k) })

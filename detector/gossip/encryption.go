@@ -125,7 +125,7 @@ func (d *dialed) Read(b []byte) (int, error) {
 		var why Reason
 		d.in, why, d.err = d.keys.stream(d.Conn, d.label)
 		if why != "" {
-			d.err = fmt.Errorf("the answer is refused: %s", why)
+			d.err = fmt.Errorf("the other agent's response was rejected: %s", why)
 		}
 	})
 	if d.err != nil {

@@ -210,7 +210,7 @@ func (g *Gossip) Send(evidence []detector.Evidence, urgent bool) {
 	m := message{From: g.cfg.Self, ID: g.roster.self.ID, Evidence: evidence, Logs: g.cfg.ownLog(time.Now()), Ballot: g.cfg.ownBallot()}
 	msgs, err := datagrams(m)
 	if err != nil {
-		g.log.Warn("evidence was not sent", "error", err)
+		g.log.Warn("cannot send probe results to the other agents", "error", err)
 		return
 	}
 	g.sendAll(msgs)
@@ -248,7 +248,7 @@ func (g *Gossip) sendAll(msgs [][]byte) {
 	for _, b := range msgs {
 		for _, a := range targets {
 			if err := g.list.SendToAddress(a, b); err != nil {
-				g.log.Debug("evidence was not sent", "member", a.Name, "error", err)
+				g.log.Debug("cannot send probe results to an agent", "member", a.Name, "error", err)
 			}
 		}
 	}
@@ -263,12 +263,12 @@ func (g *Gossip) SendControl(entries []control.Entry) {
 	for _, e := range entries {
 		b, err := encode(message{From: g.cfg.Self, ID: g.roster.self.ID, Control: []control.Entry{e}})
 		if err != nil {
-			g.log.Warn("a control entry was not sent", "error", err)
+			g.log.Warn("cannot send an operator's command to the other agents", "error", err)
 			continue
 		}
 		for _, a := range g.roster.others() {
 			if err := g.list.SendToAddress(a, b); err != nil {
-				g.log.Debug("a control entry was not sent", "member", a.Name, "error", err)
+				g.log.Debug("cannot send an operator's command to an agent", "member", a.Name, "error", err)
 			}
 		}
 		g.queue.QueueBroadcast(broadcast{subject: "control " + string(e.Kind) + " " + e.Subject, msg: b})

@@ -62,7 +62,7 @@ func openKeyring(path string) (*keyring, error) {
 	if err != nil {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "gossip_keys", Err: fmt.Errorf("gossip keys: %w", err),
-			Hint: "make the file named by gossip.keys readable for the agent's user alone, with the keys of this cluster, one a line; `healer gossip keygen` prints one",
+			Hint: "put this cluster's keys into the file named by gossip.keys, one per line, and make it readable only by the agent's user; `healer gossip keygen` prints a key",
 		}
 	}
 	return k, nil
@@ -123,7 +123,7 @@ func (g *Gossip) watchKeys(ctx context.Context, k *keyring) {
 		}
 		switch changed, err := k.refresh(); {
 		case err != nil:
-			g.log.Error("the gossip keys were not changed: those in use stay", "error", err)
+			g.log.Error("cannot reload the gossip keys; the previous keys stay in use", "error", err)
 		case changed:
 			g.log.Info("gossip keys were reloaded", "keys", k.count())
 		}

@@ -49,7 +49,7 @@ func parseKeys(text []byte) ([][]byte, error) {
 		key, err := base64.StdEncoding.DecodeString(line)
 		switch {
 		case err != nil:
-			return nil, fmt.Errorf("line %d is not base64: write the keys as `healer gossip keygen` does, one a line", n)
+			return nil, fmt.Errorf("line %d is not base64: write one key per line, as `healer gossip keygen` prints it", n)
 		case !slices.Contains([]int{16, 24, 32}, len(key)):
 			return nil, fmt.Errorf("line %d is a key of %d bytes: it must have 16, 24 or 32", n, len(key))
 		case slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) }):
@@ -61,7 +61,7 @@ func parseKeys(text []byte) ([][]byte, error) {
 		return nil, err
 	}
 	if len(keys) == 0 {
-		return nil, errors.New("there is no key in it: `healer gossip keygen` prints one")
+		return nil, errors.New("the file contains no key: `healer gossip keygen` prints one")
 	}
 	return keys, nil
 }

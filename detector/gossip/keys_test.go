@@ -49,8 +49,8 @@ func TestReadKeysRefuses(t *testing.T) {
 		"no base64": {0o600, []string{good, "hunter2!"}, "line 2 is not base64"},
 		"length":    {0o600, []string{"aGVsbG8="}, "key of 5 bytes"},
 		"twice":     {0o600, []string{good, "#", good}, "line 3 repeats an earlier key"},
-		"empty":     {0o600, []string{"# none"}, "there is no key in it"},
-		"no keys":   {0o600, []string{strings.Repeat("# long\n", 64<<10)}, "no file of secrets"},
+		"empty":     {0o600, []string{"# none"}, "the file contains no key"},
+		"no keys":   {0o600, []string{strings.Repeat("# long\n", 64<<10)}, "too large for a file with a secret"},
 	} {
 		path := writeKeys(t, c.mode, c.lines...)
 		_, err := ReadKeys(path)

@@ -54,7 +54,7 @@ func (a *absence) update(missing []Member, now time.Time) {
 		if now.Sub(known.Since) >= missedAfter && known.Problem != "" && !a.logged[m.Name] {
 			a.logged[m.Name] = true
 			a.log.Warn("no contact with an agent", "member", m.Name, "address", m.Addr, "error", known.Problem,
-				"remedy", "start it; if it runs, let TCP and UDP through to that address, or see where it listens (`listen` in the cluster's file)")
+				"remedy", "start that agent; if it is running, allow TCP and UDP to that address, or check where it listens (`listen` in the configuration file)")
 		}
 	}
 	for name := range a.logged {

@@ -61,7 +61,7 @@ func (s *sockets) serve(next func() error) {
 			return
 		}
 		if err != nil {
-			s.log.Warn("gossip cannot be received: tried again", "error", err)
+			s.log.Warn("cannot receive gossip; retrying", "error", err)
 			select {
 			case <-time.After(afterFailure):
 			case <-s.stop:

@@ -52,15 +52,14 @@ func (a Access) options() ([]nats.Option, error) {
 		opts = append(opts, nats.UserInfoHandler(func() (string, string) { return a.User, secretOf(a.PasswordFile) }))
 	}
 	if err != nil {
-		return nil, accessFault(err, "make the file readable for this user alone, with the credentials that the NATS server expects")
+		return nil, accessFault(err, "put the credentials that the NATS server expects into the file, and make it readable only by this user")
 	}
 	if a.CAFile == "" && a.CertFile == "" {
 		return opts, nil
 	}
 	src, err := tlsfile.Open(tlsfile.Files{Cert: a.CertFile, Key: a.KeyFile, CA: a.CAFile})
 	if err != nil {
-		return nil, accessFault(err, "name under nats.tls the CA certificates for the NATS servers, "+
-			"and a certificate with its key, readable for this user alone")
+		return nil, accessFault(err, "set nats.tls to the CA certificates of the NATS servers, and to a certificate and key that only this user can read")
 	}
 	var certificate nats.TLSCertHandler
 	if a.CertFile != "" {
@@ -114,7 +113,7 @@ func nkeyOf(path string) (nkeys.KeyPair, error) {
 	}
 	key, err := nkeys.ParseDecoratedUserNKey(text)
 	if err != nil {
-		return nil, fmt.Errorf("%s has no seed of a user", path) // the cause may show it
+		return nil, fmt.Errorf("%s does not contain a NATS user's NKey seed", path) // the cause may show it
 	}
 	return key, nil
 }

@@ -144,7 +144,7 @@ func (b *Bus) Publish(e events.Event) error {
 		return b.refuse(m, err)
 	}
 	if b.full.Swap(false) {
-		b.log.Info("events are kept again", "refused", b.refused.Load())
+		b.log.Info("events can be stored in the outbox again", "refused", b.refused.Load())
 	}
 	return nil
 }
@@ -154,14 +154,14 @@ func (b *Bus) refuse(m outbox.Message, err error) error {
 	if errors.Is(err, outbox.ErrClosed) {
 		return &topology.Fault{Code: "bus_closed", Err: err}
 	}
-	f := &topology.Fault{Class: topology.Transient, Code: "outbox_write", Hint: "free the disk of the agent's data directory", Err: err}
+	f := &topology.Fault{Class: topology.Transient, Code: "outbox_write", Hint: "free space on the disk of the agent's data directory", Err: err}
 	if errors.Is(err, outbox.ErrFull) {
 		f.Code, f.Hint = "outbox_full", "bring NATS back: `healer status` shows what is missing"
 	}
 	b.refused.Add(1)
 	b.sender.sendUnkept(m)
 	if !b.full.Swap(true) {
-		b.log.Error("event is not kept; the next ones will not be either until this is fixed",
+		b.log.Error("cannot store the event in the outbox; further events may be lost too until this is fixed",
 			"id", m.ID, "subject", m.Subject, "error", f)
 	}
 	return f

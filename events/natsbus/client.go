@@ -185,12 +185,12 @@ func (c *Client) AwaitConnection(ctx context.Context) error {
 		cause := c.trouble()
 		if refused(cause) {
 			return &topology.Fault{
-				Code: "nats_refused", Hint: "correct the credentials, the use of TLS and the CA under `nats` in the cluster's file",
+				Code: "nats_refused", Hint: "correct the credentials, the use of TLS and the CA under `nats` in the configuration file",
 				Err: fmt.Errorf("NATS refuses this client: %w", cause),
 			}
 		}
 		return &topology.Fault{
-			Class: topology.Transient, Code: "nats_unreachable", Hint: "start the agents, or correct the addresses of NATS in the file",
+			Class: topology.Transient, Code: "nats_unreachable", Hint: "start the agents, or correct the NATS addresses in the configuration file",
 			Err: fmt.Errorf("no NATS server answers: %w", cmp.Or(cause, context.Cause(ctx))),
 		}
 	}

@@ -59,7 +59,7 @@ type pastReader struct {
 func (p *pastReader) run(ctx context.Context, past <-chan item, failed <-chan error) error {
 	idle := time.NewTimer(pastTimeout)
 	defer idle.Stop()
-	last := errors.New("it does not answer")
+	last := errors.New("NATS does not answer")
 	for {
 		select {
 		case m := <-past:
@@ -75,13 +75,14 @@ func (p *pastReader) run(ctx context.Context, past <-chan item, failed <-chan er
 		case last = <-failed:
 			if errors.Is(last, jetstream.ErrStreamNotFound) {
 				return &topology.Fault{
-					Code: "stream_missing", Hint: "start an agent of the cluster: it makes the stream",
+					Code: "stream_missing", Hint: "start an agent of the cluster, which creates the stream",
 					Err: fmt.Errorf("NATS has no stream %s", p.stream),
 				}
 			}
 		case <-idle.C:
 			return &topology.Fault{
-				Class: topology.Transient, Code: "stream_silent", Hint: "ask again in a moment; if it lasts, the stream has no leader or this host does not reach it: start the other agents, and compare the nats addresses of the cluster's file with what this host may connect to",
+				Class: topology.Transient, Code: "stream_silent", Hint: "try again in a moment; if this persists, the stream has no leader or this host cannot reach it: " +
+					"start the other agents, and check that this host can connect to the nats addresses in the configuration file",
 				Err: fmt.Errorf("stream %s cannot be read: %w", p.stream, explain(last)),
 			}
 		case <-ctx.Done():

@@ -34,10 +34,10 @@ func (s *Server) removeStrangers(ctx context.Context, o ServerOptions) {
 	for _, peer := range strangers(info.Meta.Replicas, o.Node, o.Members) {
 		log := orDiscard(o.Log).With("component", "nats-server", "server", peer.Name)
 		if err := s.removePeer(ctx, peer.Peer); err != nil {
-			log.Warn("a NATS server that is not in the cluster's file cannot be removed yet", "error", err)
+			log.Warn("a NATS server that is not in the configuration file cannot be removed yet", "error", err)
 			return
 		}
-		log.Info("a NATS server that is not in the cluster's file was removed")
+		log.Info("a NATS server that is not in the configuration file was removed")
 	}
 }
 

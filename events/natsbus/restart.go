@@ -29,7 +29,7 @@ func (s *Server) supervise(ctx context.Context, o ServerOptions) {
 			s.now.Load().stop()
 			return
 		case <-s.now.Load().broken:
-			orDiscard(o.Log).Error("NATS cannot store events: it is restarted when its directory can be written", "component", "nats-server", "dir", o.StoreDir)
+			orDiscard(o.Log).Error("NATS cannot store events: it will be restarted when its directory is writable again", "component", "nats-server", "dir", o.StoreDir)
 			s.restart(ctx, o)
 		case <-peers.C:
 			s.removeStrangers(ctx, o)

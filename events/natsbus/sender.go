@@ -208,7 +208,7 @@ func (s *sender) timeout() {
 		return
 	}
 	s.stuck = true
-	s.log.Warn("stream does not acknowledge events; they are kept and sent again", "stream", s.stream.name)
+	s.log.Warn("the NATS stream does not acknowledge events; they are kept and will be sent again", "stream", s.stream.name)
 }
 
 // ack is JetStream's answer to a message.

@@ -212,7 +212,7 @@ func (o ServerOptions) serverOptions(auth *authenticator) (*server.Options, erro
 	token, err := auth.configure(opts)
 	if err != nil {
 		return nil, o.fault("nats_access", "put the same tokens on all hosts into the files of `nats.token_file` and `nats.reader_token_file`, "+
-			"readable for the agent's user alone, such as by `openssl rand -hex 32`", fmt.Errorf("the tokens of NATS: %w", err))
+			"readable only by the agent's user; `openssl rand -hex 32` generates a token", fmt.Errorf("the tokens of NATS: %w", err))
 	}
 	if len(o.Routes) == 0 {
 		return opts, nil
@@ -298,7 +298,7 @@ func (o ServerOptions) checkStore() error {
 // late says that ctx ended before the server was ready.
 func (o ServerOptions) late(ctx context.Context) error {
 	return &topology.Fault{
-		Class: topology.Transient, Code: "nats_start", Node: o.Node, Hint: "start it again with more time",
+		Class: topology.Transient, Code: "nats_start", Node: o.Node, Hint: "start it again with a longer timeout",
 		Err: fmt.Errorf("NATS server is not ready yet: %w", context.Cause(ctx)),
 	}
 }

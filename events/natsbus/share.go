@@ -57,7 +57,7 @@ func (c *Client) Share(ctx context.Context, o Sharing, handle func(ctx context.C
 		return nil, patternFault(err)
 	}
 	if err := events.CheckCluster(o.Name); err != nil || o.Limit <= 0 || o.Tries < 1 || o.Parallel < 1 {
-		return nil, &topology.Fault{Code: "nats_options", Err: fmt.Errorf("a sharing needs a name, a limit, tries and room: %+v", o)}
+		return nil, &topology.Fault{Code: "nats_options", Err: fmt.Errorf("a shared event consumer needs a valid name and a positive Limit, Tries and Parallel: %+v", o)}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	unlink := context.AfterFunc(c.ctx, cancel)

@@ -132,7 +132,7 @@ func (s *stream) note(replicas int, err error) {
 	}
 	if !s.warned && time.Since(s.since) > stuckAfter {
 		s.warned = true
-		s.log.Warn("stream is not ready; events are kept and sent again", "stream", s.name, "error", err)
+		s.log.Warn("the NATS stream is not ready; events are kept and will be sent again", "stream", s.name, "error", err)
 	}
 }
 
@@ -151,7 +151,7 @@ func (s *stream) ensure(ctx context.Context) (int, error) {
 	info := st.CachedInfo()
 	have := info.Config
 	if !slices.Contains(have.Subjects, s.want.Subjects[0]) {
-		return 0, fmt.Errorf("stream %s is not of this cluster: it has the subjects %v; rename the cluster, or remove the stream", s.name, have.Subjects)
+		return 0, fmt.Errorf("NATS stream %s belongs to another cluster: it has the subjects %v; rename the cluster, or remove the stream", s.name, have.Subjects)
 	}
 	if info.Cluster != nil && info.Cluster.Leader == "" {
 		return have.Replicas, fmt.Errorf("stream %s has no leader now", s.name)

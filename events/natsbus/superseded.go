@@ -78,7 +78,7 @@ func (s *Server) beginAnew(ctx context.Context, o ServerOptions) {
 	if err == nil {
 		err = o.checkStore()
 	}
-	orDiscard(o.Log).Error("most NATS servers have lost their stores and begun a new stream: the earlier events are set aside",
+	orDiscard(o.Log).Error("a majority of the NATS servers have lost their data and started a new stream: this server's earlier events were moved aside",
 		"component", "nats-server", "moved_to", aside, "error", err)
 	s.restart(ctx, o)
 }

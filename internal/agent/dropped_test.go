@@ -64,7 +64,7 @@ func TestAgentsWithoutADroppedNode(t *testing.T) {
 	for _, n := range []string{"n2", "n3", "n4"} {
 		drop = append(drop, "--slot", n+"/"+localpg.SubscriptionName("n1", n))
 	}
-	if code, said := c.command(drop...); code != 0 || !strings.Contains(said, "its log, which are only on n1, go with it") {
+	if code, said := c.command(drop...); code != 0 || !strings.Contains(said, "WAL that exists only on n1 will be lost") {
 		t.Fatalf("drop ended with %d:\n%s", code, said)
 	}
 

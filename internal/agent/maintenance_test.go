@@ -48,7 +48,7 @@ func TestMaintenanceSuspendsVerdicts(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if n.Life != api.LifeSuspected || !strings.Contains(n.Reason, "no failure is concluded until") {
+			if n.Life != api.LifeSuspected || !strings.Contains(n.Reason, "will not be declared failed until") {
 				return fmt.Errorf("%s: n1 is %s: %s", agent, n.Life, n.Reason)
 			}
 		}

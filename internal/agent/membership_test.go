@@ -71,7 +71,7 @@ func TestReadmissionIsSteered(t *testing.T) {
 
 	ended := make(chan string, 1)
 	go func() { ended <- fmt.Sprint(c.command(append(readmit, "--force")...)) }()
-	if text := c.shows("n1: does not read from n3 until it is readmitted"); strings.Contains(text, "not by healer") {
+	if text := c.shows("n1: does not replicate from n3 until that node is readmitted"); strings.Contains(text, "not by healer") {
 		t.Errorf("the status blames somebody else: %s", text)
 	}
 	c.mustSteer("n3", api.Cancel, api.SteerRequest{Recovery: c.ran("readmit", api.RecoveryInterrupted, true).ID})

@@ -77,7 +77,8 @@ the scenario was not met; 64 wrong usage; 130 interrupted, and every fault was u
 		case f.dry:
 			return plan(cmd, c, s)
 		case f.confirm != c.Cluster:
-			return cli.Usage(cmd, fmt.Errorf("--confirm %q is not the name of the cluster of %s: nothing was done; repeat it to break that cluster", f.confirm, f.config))
+			return cli.Usage(cmd, fmt.Errorf("--confirm %q does not match the cluster name in %s, so nothing was done; "+
+				"give the cluster's name to confirm that faults may be injected into it", f.confirm, f.config))
 		}
 		return f.run(cmd, c, s)
 	}
@@ -87,7 +88,7 @@ the scenario was not met; 64 wrong usage; 130 interrupted, and every fault was u
 // plan shows what would be done.
 func plan(cmd *cobra.Command, c *config.Config, s *scenario.Scenario) error {
 	w := cmd.OutOrStdout()
-	fmt.Fprintf(w, "dry run, nothing is done: scenario %s in cluster %s\n", s.Name, c.Cluster)
+	fmt.Fprintf(w, "dry run, no faults are injected: scenario %s in cluster %s\n", s.Name, c.Cluster)
 	for _, p := range s.Proxies {
 		fmt.Fprintf(w, "  proxy %s would listen on %s for %s\n", p.Name, p.Listen, p.Upstream)
 	}
@@ -175,7 +176,7 @@ func follow(ctx context.Context, c *config.Config, w io.Writer, s *scenario.Scen
 				bus.Close()
 				return nil, err
 			}
-			fmt.Fprintln(w, "no events are received:", err)
+			fmt.Fprintln(w, "cannot receive events:", err)
 		}
 		stop, err := bus.Subscribe(ctx, events.Filter{Kinds: ">"}, told)
 		if err != nil {
@@ -211,7 +212,7 @@ func (f runFlags) healthy(ctx context.Context, c *config.Config) (float64, error
 			case !ok:
 				return fmt.Errorf("the agent of %s does not answer", n)
 			case s.State != api.Healthy:
-				return fmt.Errorf("the agent of %s calls the cluster %s: %v", n, s.State, s.Reasons)
+				return fmt.Errorf("the agent of %s reports the cluster as %s: %v", n, s.State, s.Reasons)
 			}
 		}
 		return nil
@@ -224,7 +225,7 @@ func (f runFlags) write(cmd *cobra.Command, r summary) error {
 	if f.output == "json" {
 		return cli.WriteJSON(w, r)
 	}
-	fmt.Fprintf(w, "scenario %s in cluster %s: %d faults were made and undone\n", r.Scenario, r.Cluster, len(r.Faults))
+	fmt.Fprintf(w, "scenario %s in cluster %s: %d faults were injected and undone\n", r.Scenario, r.Cluster, len(r.Faults))
 	for _, x := range r.Faults {
 		fmt.Fprintf(w, "  %s of %s from %s to %s: %s\n", x.Kind, x.Target, x.From.Round(time.Millisecond), x.Until.Round(time.Millisecond), x.Note)
 	}
@@ -235,7 +236,7 @@ func (f runFlags) write(cmd *cobra.Command, r summary) error {
 		fmt.Fprintf(w, "the cluster was healthy %.0f ms after the last fault\n", r.HealthyMS)
 	}
 	if len(r.Skipped) > 0 {
-		return errors.New("not every fault was made")
+		return errors.New("not every fault could be injected")
 	}
 	return nil
 }

@@ -149,7 +149,7 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 		errs = append(errs, fmt.Errorf("--engine %q: use one of %s", f.engine, strings.Join(fault.Engines(), ", ")))
 	case f.engine == fault.Native: // the default, which adds nothing to the scenarios
 	case f.majors != "newest":
-		errs = append(errs, fmt.Errorf("--pg %q: leave it out with --engine %s, which has the servers of %s", f.majors, f.engine, localpg.EnvSpockBinDir))
+		errs = append(errs, fmt.Errorf("--pg %q cannot be used with --engine %s, which takes its servers from %s", f.majors, f.engine, localpg.EnvSpockBinDir))
 	default:
 		d.Engine = f.engine
 	}
@@ -160,21 +160,23 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 		errs = append(errs, fmt.Errorf("--plot %q: use one of %s", f.plot, strings.Join(scenario.Plots(), ", ")))
 	}
 	if f.verify && d.Engine != "" {
-		errs = append(errs, fmt.Errorf("--verify: leave it out with --engine %s: it needs PostgreSQL's own replication", f.engine))
+		errs = append(errs, fmt.Errorf("--verify cannot be used with --engine %s: it needs PostgreSQL's built-in replication", f.engine))
 	}
 	if f.failovers && (f.verify || f.plot != "" || d.Engine != "") {
-		errs = append(errs, errors.New("--failovers: it has faults of its own, for PostgreSQL's own replication: leave out --plot, --verify and --engine"))
+		errs = append(errs, errors.New("--failovers cannot be used with --plot, --verify or --engine: it chooses its own faults, and needs PostgreSQL's built-in replication"))
 	}
 	if f.stalls && (f.failovers || f.verify || f.plot != "" || d.Engine != "") {
-		errs = append(errs, errors.New("--stalls: it has faults of its own, for PostgreSQL's own replication: leave out --failovers, --plot, --verify and --engine"))
+		errs = append(errs, errors.New("--stalls cannot be used with --failovers, --plot, --verify or --engine: it chooses its own faults, and needs PostgreSQL's built-in replication"))
 	}
 	d.HandsOff, d.Deploys = f.handsOff || f.deploys, f.deploys
 	if d.HandsOff && (f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {
-		errs = append(errs, errors.New("--hands-off, --deploys: they have plots of their own, for PostgreSQL's own replication: leave out --stalls, --failovers, --plot, --verify and --engine"))
+		errs = append(errs, errors.New("--hands-off and --deploys cannot be used with --stalls, --failovers, --plot, --verify or --engine: "+
+			"they choose their own faults, and need PostgreSQL's built-in replication"))
 	}
 	d.Primary = f.primary
 	if d.Primary && (d.HandsOff || f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {
-		errs = append(errs, errors.New("--primary: it has plots of its own, for PostgreSQL's own replication: leave out --hands-off, --deploys, --stalls, --failovers, --plot, --verify and --engine"))
+		errs = append(errs, errors.New("--primary cannot be used with --hands-off, --deploys, --stalls, --failovers, --plot, "+
+			"--verify or --engine: it chooses its own faults, and needs PostgreSQL's built-in replication"))
 	}
 	d.Overlaps = f.overlaps
 	if f.overlaps && (config.Commit(f.commit) != config.CommitQuorum || f.writers == "all" || f.absences || f.lasting != 0) {
@@ -209,7 +211,7 @@ func (f soakFlags) unattended(d *scenario.Drawing) (errs []error) {
 		errs = append(errs, errors.New("--absences, --lasting: add --primary"))
 	}
 	if f.lasting != 0 && (f.every < 30*time.Second || f.lasting < f.every || f.lasting > 12*time.Hour) {
-		errs = append(errs, fmt.Errorf("--lasting %s, --every %s: use at most 12h, and from 30s to that length", f.lasting, f.every))
+		errs = append(errs, fmt.Errorf("--lasting %s, --every %s: --lasting must be at most 12h, and --every between 30s and --lasting", f.lasting, f.every))
 	}
 	return errs
 }
@@ -232,7 +234,7 @@ func (f soakFlags) options(cmd *cobra.Command) (soak.Options, error) {
 	limits := soak.DefaultLimits()
 	limits.Settle = f.settle
 	if f.settle <= 0 {
-		return soak.Options{}, cli.Usage(cmd, fmt.Errorf("--settle %s: use a length above zero", f.settle))
+		return soak.Options{}, cli.Usage(cmd, fmt.Errorf("--settle %s: use a duration above zero", f.settle))
 	}
 	program, err := f.program()
 	return soak.Options{
@@ -288,7 +290,7 @@ func (f soakFlags) run(cmd *cobra.Command, d scenario.Drawing) error {
 	case f.overlaps && t.NeedPerson > 0:
 		return violated("%d of %d runs needed a person; see %s", t.NeedPerson, t.Runs, f.keep)
 	case t.Troubled > 0:
-		return fmt.Errorf("%d of %d runs could not be judged; see %s", t.Troubled, t.Runs, f.keep)
+		return fmt.Errorf("%d of %d runs could not be evaluated; see %s", t.Troubled, t.Runs, f.keep)
 	}
 	if f.output == "table" {
 		fmt.Fprintf(cmd.OutOrStdout(), "%d runs, no violation\n", t.Runs)
@@ -408,7 +410,7 @@ func (f soakFlags) replay(cmd *cobra.Command, s *scenario.Scenario, times int) e
 			return err
 		}
 		if l.Trouble != "" {
-			return fmt.Errorf("%s could not be judged: %s", s.Name, l.Trouble)
+			return fmt.Errorf("%s could not be evaluated: %s", s.Name, l.Trouble)
 		}
 		broken = append(broken, l.Violations...)
 	}

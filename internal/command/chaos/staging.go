@@ -83,7 +83,7 @@ type remote struct {
 
 func (r remote) known() error {
 	if r.on == nil {
-		return fmt.Errorf("%s is no node of the file", r.node)
+		return fmt.Errorf("node %s is not in the configuration file", r.node)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (r remote) Texts(ctx context.Context, sql string) ([]string, error) {
 }
 
 func local(what string) error {
-	return fault.Unable(what+" of this cluster is no process of this machine's", "use the kind command, with programs of yours")
+	return fault.Unable(what+" of this cluster is not a local process", `use a fault of kind "command" that runs your own programs`)
 }
 
 // Server implements fault.World.
@@ -118,7 +118,7 @@ func (g *staging) Agent(string) (fault.Agent, error) { return nil, local("the ag
 
 // Wires implements fault.World.
 func (g *staging) Wires(fault.Layer, string, string) ([]fault.Wire, error) {
-	return nil, fault.Unable("the link leads through none of the scenario's proxies", "name a proxy as the node")
+	return nil, fault.Unable("the link does not pass through any of the scenario's proxies", "name a proxy as the node")
 }
 
 // Door implements fault.World.

@@ -28,7 +28,7 @@ func AgentFlags(cmd *cobra.Command, does string) (addr *string) {
 func (a App) agents(cmd *cobra.Command, file, node, addr string) ([]answer, error) {
 	switch {
 	case addr != "" && (file != "" || node != ""):
-		return nil, Usage(cmd, errors.New("--api names one agent: it does not go with --config or --node"))
+		return nil, Usage(cmd, errors.New("--api cannot be used with --config or --node"))
 	case addr != "":
 		at, err := AgentAddr(cmd, addr)
 		return []answer{{API: at}}, err

@@ -16,13 +16,13 @@ func Confirm(cmd *cobra.Command, name, means string, show func(io.Writer) error)
 	if err := show(cmd.ErrOrStderr()); err != nil {
 		return err
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "%s Type its name to go on: ", means)
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s Type its name to confirm: ", means)
 	line, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
 	if strings.TrimSpace(line) != name {
-		return &Exit{Code: exitError, Err: fmt.Errorf("%q is not the name %s: nothing was done (or give --yes)", strings.TrimSpace(line), name)}
+		return &Exit{Code: exitError, Err: fmt.Errorf("you typed %q instead of %s, so nothing was done (--yes skips this question)", strings.TrimSpace(line), name)}
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func (a App) printError(err error) {
 	var file *config.Error
 	if errors.As(err, &file) {
 		// It already has a place and a remedy for each problem.
-		fmt.Fprintf(a.Stderr, "healer: the file cannot be used\n%s\n", file)
+		fmt.Fprintf(a.Stderr, "healer: the configuration file cannot be used\n%s\n", file)
 		return
 	}
 	var list interface{ Each() []error }

@@ -43,7 +43,7 @@ func NoConfig(cmd *cobra.Command) error {
 	if cmd.Flags().Lookup("api") != nil {
 		needs += " or --api HOST:PORT"
 	}
-	return Usage(cmd, fmt.Errorf("%s needs %s, or a file in HEALER_CONFIG or at %s", quote(cmd.CommandPath()), needs, hostfiles.Installed))
+	return Usage(cmd, fmt.Errorf("%s needs %s, or a configuration file in HEALER_CONFIG or at %s", quote(cmd.CommandPath()), needs, hostfiles.Installed))
 }
 
 // LoadConfig loads the file in --config. A command can return its errors as they are.

@@ -59,7 +59,7 @@ With --role it needs no configuration file. docs/privileges.md explains each gra
 		}
 		switch {
 		case !grants.Valid(*role):
-			return Usage(cmd, fmt.Errorf("--role %q: no role can have that name", *role))
+			return Usage(cmd, fmt.Errorf("--role %q is not a valid role name", *role))
 		case *out == "json":
 			return WriteJSON(cmd.OutOrStdout(), granted{c.Cluster, c.Names(), *role, statements})
 		case *out != "text":

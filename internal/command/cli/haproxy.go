@@ -109,7 +109,7 @@ func checkHAProxyFlags(h haproxy.Config, servers map[string]string) error {
 func serversOf(c *config.Config, given map[string]string) (out []haproxy.Server, _ error) {
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		if _, ok := c.Node(name); !ok {
-			return nil, &hinted{code: exitUsage, err: fmt.Errorf("--server: the file has no node %s", quote(name)), hint: "its nodes are " + strings.Join(c.Names(), ", ")}
+			return nil, &hinted{code: exitUsage, err: fmt.Errorf("--server: node %s is not in the configuration file", quote(name)), hint: "its nodes are " + strings.Join(c.Names(), ", ")}
 		}
 	}
 	for _, n := range c.Nodes {
@@ -143,7 +143,7 @@ func addressIn(dsn string) (string, error) {
 	case err != nil:
 		return "", err
 	case len(hosts) > 1:
-		return "", fmt.Errorf("it has %d hosts, and HAProxy cannot tell which is the standby", len(hosts))
+		return "", fmt.Errorf("it lists %d hosts, and HAProxy cannot tell which is the standby", len(hosts))
 	}
 	host := cmp.Or(hosts[0].Addr, hosts[0].Name)
 	if strings.HasPrefix(host, "/") || strings.HasPrefix(host, "@") {

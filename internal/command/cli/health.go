@@ -37,7 +37,7 @@ Exits 0 if the agent passes the check, 1 if not, 64 on wrong usage.`),
 		if *addr != "" {
 			name = *node
 		} else if name == "" {
-			return Usage(cmd, errors.New("whose agent? name it with --node or HEALER_NODE, or by --api HOST:PORT"))
+			return Usage(cmd, errors.New("no agent was specified: use --node, HEALER_NODE or --api HOST:PORT"))
 		}
 		agents, err := a.agents(cmd, *file, name, *addr)
 		if err != nil {

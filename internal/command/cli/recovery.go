@@ -135,7 +135,7 @@ func (a App) recoveries(cmd *cobra.Command, f recoveryFlags, id string, table fu
 		return noAnswer(j.Agents)
 	case id != "" && len(j.Runs) == 0:
 		return &hinted{
-			code: exitError, err: fmt.Errorf("no agent that answers remembers a recovery or a run %s", quote(id)),
+			code: exitError, err: fmt.Errorf("none of the reachable agents has a record of recovery or run %s", quote(id)),
 			hint: "see `healer recovery history`",
 		}
 	case *f.out == asJSON:
@@ -154,7 +154,7 @@ func last(ctx context.Context, client *http.Client, agents []answer) (string, er
 	case silent(j.Agents):
 		return "", noAnswer(j.Agents)
 	case len(j.Runs) == 0:
-		return "", errors.New("no agent that answers remembers a recovery")
+		return "", errors.New("none of the reachable agents has a record of a recovery")
 	default:
 		return j.Runs[len(j.Runs)-1].ID, nil
 	}

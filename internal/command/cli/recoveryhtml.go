@@ -19,7 +19,7 @@ import (
 func (j journals) html(w io.Writer) error {
 	return htmldoc.Write(w, "Recoveries",
 		h.H1(g.Text("Recoveries")),
-		g.If(len(j.Runs) == 0, htmldoc.Dim(g.Text("No agent that answers remembers a recovery."))),
+		g.If(len(j.Runs) == 0, htmldoc.Dim(g.Text("None of the reachable agents has a record of a recovery."))),
 		g.If(len(j.Runs) > 1, overviewHTML(j.Runs)),
 		g.Map(j.Runs, runHTML),
 		g.Map(j.Agents, answerHTML),
@@ -122,7 +122,7 @@ func listedHTML(conflicts []topology.RowConflict) g.Node {
 func answerHTML(a answer) g.Node {
 	return g.Group{
 		g.If(a.Error != "", htmldoc.Dim(g.Text("The agent "+a.Node+" at "+a.API+" did not answer: "+a.Error))),
-		g.If(a.Problem != "", htmldoc.Dim(g.Text("The agent "+a.Node+" could not read all: "+a.Problem))),
+		g.If(a.Problem != "", htmldoc.Dim(g.Text("The agent "+a.Node+" could not read the complete history: "+a.Problem))),
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 func (a App) historyTable(cmd *cobra.Command, j journals) error {
 	p := &page{styles: styles()}
 	if len(j.Runs) == 0 {
-		p.line(cell{text: "no agent that answers remembers a recovery"})
+		p.line(cell{text: "none of the reachable agents has a record of a recovery"})
 	}
 	rows := make([][]cell, 0, len(j.Runs))
 	for _, r := range j.Runs {

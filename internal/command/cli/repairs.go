@@ -29,7 +29,7 @@ func (a App) repairsCommand() *cobra.Command {
 // OneRepair refuses other arguments than one ID.
 func OneRepair(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 || args[0] == "" {
-		return Usage(cmd, errors.New(quote(cmd.CommandPath())+" needs one ID: healer repairs list has them"))
+		return Usage(cmd, errors.New(quote(cmd.CommandPath())+" needs one ID: healer repairs list shows the IDs"))
 	}
 	return nil
 }

@@ -124,7 +124,7 @@ func reason(err error) string {
 		return "no answer in time"
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok || errors.Is(err, http.ErrSchemeMismatch) {
-		return "it does not use TLS, but the command does"
+		return "the agent does not use TLS, but this command is configured to"
 	}
 	if over, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return "its certificate is not trusted (api.tls.ca_file, --ca-file): " + over.Err.Error()
@@ -173,9 +173,9 @@ func (a App) showStatus(cmd *cobra.Command, r report, out string) error {
 
 func noAnswer(agents []answer) error {
 	var b strings.Builder
-	what, hint := "no agent answers", "see whether the agents run and whether their `api` addresses can be reached from here"
+	what, hint := "no agent answers", "check that the agents are running, and that their `api` addresses can be reached from this host"
 	if slices.ContainsFunc(agents, func(g answer) bool { return g.denied }) {
-		what, hint = "the agents refuse this command's token or certificate", "use those of the agents' cluster: api.reader_token_file and api.tls, or --token-file and --cert-file"
+		what, hint = "the agents refuse this command's token or certificate", "use this cluster's credentials: api.reader_token_file and api.tls, or --token-file and --cert-file"
 	}
 	b.WriteString(what + ", so the state is unknown")
 	for _, g := range agents {

@@ -87,7 +87,7 @@ func (a App) steerAgents(cmd *cobra.Command, f steerFlags,
 	ctx, cancel := context.WithTimeout(cmd.Context(), *f.limit)
 	defer cancel()
 	var said strings.Builder
-	hint := "see whether the agents run and whether their `api` addresses can be reached from here"
+	hint := "check that the agents are running, and that their `api` addresses can be reached from this host"
 	for _, g := range agents {
 		got, err := tell(ctx, client, g.API, token)
 		var no *topology.Fault
@@ -103,5 +103,5 @@ func (a App) steerAgents(cmd *cobra.Command, f steerFlags,
 			return api.Controlled{}, no
 		}
 	}
-	return api.Controlled{}, &hinted{code: exitError, err: errors.New("no agent takes it" + said.String()), hint: hint}
+	return api.Controlled{}, &hinted{code: exitError, err: errors.New("no agent accepted the command" + said.String()), hint: hint}
 }

@@ -50,7 +50,7 @@ the cause. The command says what may be lost, also with --dry-run.`),
 		}
 		text := switched(got)
 		if got.MayLose != "" {
-			text += "\nit does not wait for these transactions, which may be lost: " + got.MayLose
+			text += "\nthe switchover does not wait for these transactions, which may be lost: " + got.MayLose
 		}
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
 		return err
@@ -98,7 +98,7 @@ func switched(s api.Switched) string {
 	case s.From == "":
 		return to + " is the primary"
 	}
-	return fmt.Sprintf("%s is the primary%s; there was none for %s", to, from, time.Duration(s.Paused))
+	return fmt.Sprintf("%s is the primary%s; the cluster had no primary for %s", to, from, time.Duration(s.Paused))
 }
 
 // primary shows which node is the primary, or why none is.

@@ -81,7 +81,7 @@ func newReport(o Options) Report {
 // lines is the report as text.
 func (r Report) lines() []string {
 	if r.Error != "" {
-		return append([]string{"the demo did not come to its end: " + r.Error}, r.Differences...)
+		return append([]string{"the demo did not finish: " + r.Error}, r.Differences...)
 	}
 	lines := []string{
 		fmt.Sprintf("detected %s after the kill, verified after %s", seconds(r.DetectedAfterMS), seconds(r.VerifiedAfterMS)),

@@ -212,7 +212,7 @@ func (r *run) makeGap(ctx context.Context) (string, error) {
 		}
 	}
 	if err := r.hasApplied(ctx, late, node, at); err == nil {
-		return "", errors.New(late + " has what it should lack: the link was not cut")
+		return "", errors.New(late + " received the rows that it should have missed: the link was not cut")
 	}
 	return fmt.Sprintf("%d rows in %d transactions are missing on %s", r.burst.Rows, r.burst.Transactions, late), nil
 }
@@ -241,7 +241,7 @@ func (r *run) hasApplied(ctx context.Context, node, origin string, at topology.L
 	}
 	has, err := topology.ParseLSN(text)
 	if err == nil && has < at {
-		err = fmt.Errorf("%s has %s only up to %s of %s", node, origin, has, at)
+		err = fmt.Errorf("%s has applied the changes of %s only up to %s, not yet up to %s", node, origin, has, at)
 	}
 	return err
 }

@@ -56,7 +56,7 @@ func (o options) run(cmd *cobra.Command) error {
 	defer s.Close()
 	w, err := plan(cmd.Context(), s)
 	if err == nil && !o.dryRun && !o.yes {
-		err = cli.Confirm(cmd, s.Database(), "The database can never replicate as that node's again.", w.write)
+		err = cli.Confirm(cmd, s.Database(), "This database can never again replicate as the node that it was copied from.", w.write)
 	}
 	if err == nil && !o.dryRun {
 		err = w.carryOut(cmd.Context(), s)

@@ -35,7 +35,7 @@ func TestCopyBecomesAServerOfItsOwn(t *testing.T) {
 		_, err := spare.Exec(t.Context(), sql)
 		return err
 	}
-	run("seems to be a real node", l.Mesh.Node("n2").DSN(), "--yes")
+	run("seems to be a live node", l.Mesh.Node("n2").DSN(), "--yes")
 	run("still in recovery", spare.DSN(), "--yes")
 	l.Must(spare.Promote(t.Context()))
 	l.Must(onCopy("ALTER SYSTEM SET synchronous_standby_names = 'gone'"), onCopy("ALTER SYSTEM SET default_transaction_read_only = on"), spare.Reload())

@@ -68,13 +68,13 @@ func (w *work) check(ctx context.Context, s *postgres.Server) error {
 	case err != nil:
 		return err
 	case !state.Superuser:
-		return refuse("the role is no superuser", "name one in --dsn")
+		return refuse("the role is not a superuser", "connect as a superuser in --dsn")
 	case state.Standby:
 		return refuse("the server is still in recovery", "let the recovery end, or run SELECT pg_promote()")
 	case len(state.Users) > 0:
-		return refuse("the server seems to be a real node, because these are connected: "+strings.Join(state.Users, ", "), "check the host and the port in --dsn")
+		return refuse("the server seems to be a live node and not a copy, because these are connected to it: "+strings.Join(state.Users, ", "), "check the host and the port in --dsn")
 	case elsewhere != "" && !state.Subscribes:
-		return refuse("the subscriptions are in the database "+elsewhere, "name it in --dsn")
+		return refuse("the subscriptions are in the database "+elsewhere, "connect to that database in --dsn")
 	case elsewhere != "":
 		w.Notes = append(w.Notes, "these databases have subscriptions too, so detach them as well: "+elsewhere)
 	}

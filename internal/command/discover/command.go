@@ -125,7 +125,7 @@ func clusterName(s string) string {
 func (s *settings) run(cmd *cobra.Command, given conninfo.Params, check config.DSNCheck, environ []string) error {
 	if !s.dry && !s.force {
 		if _, err := os.Stat(s.out); !errors.Is(err, fs.ErrNotExist) {
-			return cli.Hint(fmt.Errorf("%s is there already", s.out), "give --force to overwrite it, or another --out")
+			return cli.Hint(fmt.Errorf("%s already exists", s.out), "give --force to overwrite it, or another --out")
 		}
 	}
 	w := walk{given: given, ignored: s.ignored, reader: read}
@@ -147,7 +147,7 @@ func (s *settings) run(cmd *cobra.Command, given conninfo.Params, check config.D
 	}
 	text := p.text()
 	if _, err := config.Parse(s.out, []byte(text), check); err != nil {
-		return fmt.Errorf("what was found makes no file that an agent would start with: %w", err)
+		return fmt.Errorf("the discovered settings do not make a valid configuration file: %w", err)
 	}
 	if !s.dry {
 		if err := s.save(&p, []byte(text), check); err != nil {

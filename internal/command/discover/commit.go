@@ -13,7 +13,7 @@ func (p *plan) chooseCommit(c config.Commit) {
 		}
 	case p.Engine == string(config.EngineNative):
 		p.settings += "# commit: quorum      # a commit waits until a majority of the nodes has it (docs/quorum.md)\n"
-		p.Notes = append(p.Notes, "commits wait for no other node, so one that dies takes its last ones along: "+
-			"to lose none, for a round trip in each commit, set commit to quorum (--commit quorum)")
+		p.Notes = append(p.Notes, "commits do not wait for other nodes, so a crash can lose a node's last commits; "+
+			"to prevent that, at the cost of a round trip per commit, set commit to quorum (--commit quorum)")
 	}
 }

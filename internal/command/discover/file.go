@@ -99,8 +99,8 @@ func (p *plan) raiseTrust(m mesh) {
 	slices.Sort(roles)
 	list := strings.Join(slices.Compact(roles), ", ")
 	p.settings += "# " + trustLine(list)
-	p.Notes = append(p.Notes, "a migration of "+list+" is not carried if a default, a check or an index calls a function of that role: "+
-		"list it in schema.trust if it may have Healer's rights")
+	p.Notes = append(p.Notes, "a migration run by "+list+" is not replicated if a default, a check or an index calls a function of that role: "+
+		"list the role in schema.trust if you trust it with Healer's privileges")
 }
 
 // secure makes the file use secrets.
@@ -186,7 +186,7 @@ func (n *node) readsFrom(names map[*node]string) []string {
 func (p *plan) alike(n *node, before []*node, names map[*node]string) {
 	for _, a := range slices.Sorted(maps.Keys(n.ways)) {
 		if a != n.where() {
-			p.Notes = append(p.Notes, fmt.Sprintf("subscriptions connect to %s at %s, the file has %s: write an address that every agent reaches", names[n], a, n.where()))
+			p.Notes = append(p.Notes, fmt.Sprintf("subscriptions connect to %s at %s, but this file has %s: use an address that every agent can reach", names[n], a, n.where()))
 		}
 	}
 	for _, other := range before {
@@ -207,19 +207,19 @@ func (p *plan) advise(m mesh, secret bool) {
 	}
 	for _, n := range m.nodes {
 		if f := n.dsn.Get("passfile"); f != "" {
-			add("%s has to be on the host of every agent, readable for the agent's user alone", f)
+			add("%s must exist on every agent's host, readable only by the agent's user", f)
 			break
 		}
 	}
 	for i, n := range m.nodes {
 		if conninfo.Local(n.host()) && len(m.nodes) > 1 {
-			add("%s is at %s, which only its own host reaches: if the agents run on several hosts, write its address", p.Nodes[i].Name, p.Nodes[i].Server)
+			add("%s is at %s, which can be reached only from its own host: if the agents run on several hosts, use its network address", p.Nodes[i].Name, p.Nodes[i].Server)
 			break
 		}
 	}
 	for i, n := range m.nodes {
 		if servers(n.dsn) > 1 {
-			add("%s has several servers, and its agent is put on the first: write a host that survives a failover, and set detection.failover_grace (docs/failover.md)", p.Nodes[i].Name)
+			add("%s has several servers, and its agent was assigned to the first: use a host that survives a failover, and set detection.failover_grace (docs/failover.md)", p.Nodes[i].Name)
 		}
 	}
 	if len(m.nodes) == 2 {

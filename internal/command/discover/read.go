@@ -184,12 +184,12 @@ func (s server) fit() error {
 	}
 	switch {
 	case s.InRecovery:
-		return fault("in_recovery", "name its primary", "it is a standby")
+		return fault("in_recovery", "connect to its primary instead", "it is a standby")
 	case s.engine() != config.EngineNative && s.Version < minExtension:
 		return fault("version_unfit", fmt.Sprintf("healer needs PostgreSQL 15 or later on every node of %s", s.engine()), "it runs PostgreSQL %d.%d", s.Version/10000, s.Version%10000)
 	case s.engine() != config.EngineNative && !s.Super:
 		return fault("not_superuser", "ALTER ROLE "+postgres.Ident(s.Role)+" SUPERUSER, or name one that is",
-			"role %s is no superuser, as whoever administers %s has to be", s.Role, s.engine())
+			"role %s is not a superuser, which is required to administer %s", s.Role, s.engine())
 	case s.engine() != config.EngineNative:
 		return nil
 	case s.Version < minVersion:
@@ -199,7 +199,7 @@ func (s server) fit() error {
 			fmt.Sprintf("as a superuser run in database %s of every node: GRANT SELECT (subconninfo) ON pg_catalog.pg_subscription TO %s;\n"+
 				"If a managed service refuses that, write the file yourself (docs/configuration.md#example): agents do without it, and healer doctor lists what else the role lacks",
 				postgres.Ident(s.Database), postgres.Ident(s.Role)),
-			"role %s may not read pg_subscription.subconninfo, which tells where its subscriptions lead", s.Role)
+			"role %s may not read pg_subscription.subconninfo, which Healer needs to find the other nodes", s.Role)
 	}
 	return nil
 }

@@ -129,13 +129,13 @@ func (w *walk) visit(ctx context.Context, dsn conninfo.Params) (*node, error) {
 func (w *walk) follow(ctx context.Context, n *node) error {
 	for _, sub := range n.Subscriptions {
 		if slices.Contains(w.ignored, sub.Name) {
-			w.note("subscription %s on %s was not followed, as --ignore has it", sub.Name, n.where())
+			w.note("subscription %s on %s was skipped because of --ignore", sub.Name, n.where())
 			continue
 		}
 		if sub.Origin != "none" {
 			mend := "ALTER SUBSCRIPTION " + postgres.Ident(sub.Name) + " SET (origin = none)"
 			if n.engine() != config.EngineNative {
-				mend = "make it anew with forward_origins := '{}'"
+				mend = "create it again with forward_origins := '{}'"
 			}
 			w.note("subscription %s on %s receives changes of every origin, so it does not belong to a mesh (if it should: %s)", sub.Name, n.where(), mend)
 			continue
@@ -161,11 +161,11 @@ func (w *walk) follow(ctx context.Context, n *node) error {
 // node.
 func (w *walk) unreached(n *node, sub subscription, dsn conninfo.Params, err error) error {
 	role := orElse(w.given.Get("user"), "the same role")
-	hint := fmt.Sprintf("%s has to reach it from here, with the password from a passfile (or, for init alone, PGPASSWORD); if it is no node of the mesh, give --ignore %s",
+	hint := fmt.Sprintf("%s must be able to connect to it from this host, with the password from a passfile (or, for init only, PGPASSWORD); if it is not a node of the mesh, use --ignore %s",
 		role, sub.Name)
 	var f *topology.Fault
 	if errors.As(err, &f) && f.Hint != "" {
-		hint = f.Hint + "; if it is no node of the mesh, give --ignore " + sub.Name
+		hint = f.Hint + "; if it is not a node of the mesh, use --ignore " + sub.Name
 	}
 	return &topology.Fault{
 		Code: "node_unreadable", Hint: hint,
@@ -195,7 +195,7 @@ func (w *walk) mutual(start *node) (nodes []*node) {
 			nodes = append(nodes, n)
 			continue
 		}
-		w.note("%s feeds the mesh and does not read from it: it is not in the file", n.where())
+		w.note("%s publishes to the mesh but does not subscribe to it, so it was left out of the configuration file", n.where())
 	}
 	return nodes
 }
@@ -224,12 +224,12 @@ func (w *walk) single(n *node) bool {
 // alone is the error for a server that replicates, but not in a mesh.
 func (w *walk) alone(start *node) error {
 	f := &topology.Fault{
-		Code: "no_mesh", Hint: "name a node of a mesh in which every node subscribes to every other with origin = none; to grow one from this server, --ignore its subscriptions",
-		Err: fmt.Errorf("%s and no other server read from each other", start.where()),
+		Code: "no_mesh", Hint: "name a node of a mesh in which every node subscribes to every other with origin = none; to start a new mesh from this server, skip its subscriptions with --ignore",
+		Err: fmt.Errorf("%s does not replicate in both directions with any other server", start.where()),
 	}
 	if start.engine() == config.EngineNative && len(start.Engines) > 0 {
-		f.Code, f.Hint = "engine_unfit", "this release finds meshes of PostgreSQL's own logical replication, of pglogical and of Spock"
-		f.Err = fmt.Errorf("%s has no subscriptions of PostgreSQL's own, but the extension %s", start.where(), strings.Join(start.Engines, ", "))
+		f.Code, f.Hint = "engine_unfit", "this release supports PostgreSQL's built-in logical replication, pglogical and Spock"
+		f.Err = fmt.Errorf("%s has no built-in subscriptions, and uses the unsupported extension %s", start.where(), strings.Join(start.Engines, ", "))
 	}
 	if len(w.notes) > 0 {
 		f.Err = fmt.Errorf("%w\n  %s", f.Err, strings.Join(w.notes, "\n  "))
@@ -254,7 +254,7 @@ func (w *walk) strangers(nodes []*node) {
 		}
 		for _, s := range n.Slots {
 			if !fed[s.Name] && !s.ours() {
-				w.note("slot %s on %s feeds no node of the file%s", s.Name, n.where(), s.reader())
+				w.note("slot %s on %s does not belong to any node in the configuration file%s", s.Name, n.where(), s.reader())
 			}
 		}
 	}

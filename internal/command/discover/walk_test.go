@@ -119,21 +119,21 @@ func TestNotes(t *testing.T) {
 			w := meshOf("a", "b", "up")
 			w.change("up", func(s *server) { s.Subscriptions = nil })
 			return w
-		}(), "up:5432/app feeds the mesh and does not read from it", 2},
+		}(), "up:5432/app publishes to the mesh but does not subscribe to it", 2},
 		{"every origin", meshOf("a", "b").change("a", func(s *server) {
 			from(s, "all", "host=x dbname=app")
 			s.Subscriptions[1].Origin = "any"
 		}), `subscription all on a:5432/app receives changes of every origin`, 2},
 		{"a reader outside", meshOf("a", "b").change("b", func(s *server) {
 			s.Slots = append(s.Slots, slot{Name: "warehouse", Application: "dw", Client: "10.0.0.9"}, slot{Name: "spock_app_recovery_b_a"})
-		}), "slot warehouse on b:5432/app feeds no node of the file, but dw at 10.0.0.9", 2},
+		}), "slot warehouse on b:5432/app does not belong to any node in the configuration file, but dw at 10.0.0.9", 2},
 		{"a link that is missing", meshOf("a", "b", "c").change("c", func(s *server) { s.Subscriptions = s.Subscriptions[1:] }), "c:5432/app has no subscription to a:5432/app", 3},
 		{"a disabled one", meshOf("a", "b").change("b", func(s *server) { s.Subscriptions[0].Enabled = false }), "subscription on_b_of_a on b:5432/app is disabled", 2},
 		{"another address", func() world {
 			w := meshOf("a", "b", "c")
 			w["bouncer:6432"] = w["a:5432"]
 			return w.change("c", func(s *server) { s.Subscriptions[0].ConnInfo = "host=bouncer port=6432 dbname=app" })
-		}(), "subscriptions connect to a at bouncer:6432/app, the file has a:5432/app", 3},
+		}(), "subscriptions connect to a at bouncer:6432/app, but this file has a:5432/app", 3},
 		{"a copy of a server", meshOf("a", "b").change("b", func(s *server) { s.SystemID, s.StartedAt = "100", "2" }), "a and b have the same system identifier", 2},
 		{"two nodes", meshOf("a", "b"), "two nodes need a witness", 2},
 		{"a password", meshOf("a", "b"), "no password is in this file", 2},
@@ -170,12 +170,12 @@ func TestRefused(t *testing.T) {
 			"not allowed", meshOf("a", "b").change("b", func(s *server) { s.Readable, s.Subscribes = false, true }), nil,
 			"role healer may not read pg_subscription.subconninfo", `GRANT SELECT (subconninfo) ON pg_catalog.pg_subscription TO "healer";`,
 		},
-		{"a standby", meshOf("a", "b").change("a", func(s *server) { s.InRecovery = true }), nil, "it is a standby", "name its primary"},
+		{"a standby", meshOf("a", "b").change("a", func(s *server) { s.InRecovery = true }), nil, "it is a standby", "connect to its primary"},
 		{"old", meshOf("a", "b").change("a", func(s *server) { s.Version = 150003 }), nil, "it runs PostgreSQL 15.3", "16 or later"},
 		{"every origin", meshOf("a", "b").change("a", func(s *server) { s.Subscriptions[0].Origin = "any" }), nil, "SET (origin = none)", "origin = none"},
-		{"bdr", meshOf("a").change("a", func(s *server) { s.Engines = []string{"bdr"} }), nil, "the extension bdr", "and of Spock"},
-		{"pglogical as a stranger", meshOf("a", "b").change("a", func(s *server) { s.Engines = []string{"pglogical"} }), nil, "is no superuser", "SUPERUSER"},
-		{"Spock as a stranger", meshOf("a", "b").change("a", func(s *server) { s.Engines = []string{"spock"} }), nil, "administers spock has to be", "SUPERUSER"},
+		{"bdr", meshOf("a").change("a", func(s *server) { s.Engines = []string{"bdr"} }), nil, "the unsupported extension bdr", "pglogical and Spock"},
+		{"pglogical as a stranger", meshOf("a", "b").change("a", func(s *server) { s.Engines = []string{"pglogical"} }), nil, "is not a superuser", "SUPERUSER"},
+		{"Spock as a stranger", meshOf("a", "b").change("a", func(s *server) { s.Engines = []string{"spock"} }), nil, "required to administer spock", "SUPERUSER"},
 		{"old pglogical", meshOf("a", "b").change("a", func(s *server) { s.Engines, s.Version = []string{"pglogical"}, 140001 }), nil, "it runs PostgreSQL 14.1", "15 or later"},
 		{"strange", meshOf("a", "b").change("a", func(s *server) { s.Subscriptions[0].ConnInfo = "nonsense" }), nil, "on_a_of_b on a:5432/app: its connection string", ""},
 	} {
@@ -199,7 +199,7 @@ func TestRefused(t *testing.T) {
 func TestIgnored(t *testing.T) {
 	w := meshOf("a", "b").change("a", func(s *server) { from(s, "gone", "host=gone dbname=app") })
 	p, err := discover(t, w, "host=a user=healer", "gone")
-	if err != nil || len(p.Nodes) != 2 || !strings.Contains(strings.Join(p.Notes, "\n"), "subscription gone on a:5432/app was not followed") {
+	if err != nil || len(p.Nodes) != 2 || !strings.Contains(strings.Join(p.Notes, "\n"), "subscription gone on a:5432/app was skipped") {
 		t.Errorf("%v: %+v", err, p)
 	}
 }

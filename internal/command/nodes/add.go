@@ -107,7 +107,7 @@ func (a *added) write(w io.Writer) error {
 	case a.Already:
 		fmt.Fprintf(&b, "%s is a node of the mesh already\n", a.Node)
 	case a.Verified:
-		fmt.Fprintf(&b, "%s is added: its tables equal those of %s (rows copied: %d), and all its links flow\n", a.Node, a.Source, a.RowsCopied)
+		fmt.Fprintf(&b, "%s was added: its tables equal those of %s (rows copied: %d), and it replicates with all other nodes\n", a.Node, a.Source, a.RowsCopied)
 	default:
 		fmt.Fprintf(&b, "%s gets the schema and the rows of %s (tables: %d), and is linked by this SQL:\n", a.Node, a.Source, a.Tables)
 		for _, s := range a.SQL {

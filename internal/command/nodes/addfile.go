@@ -45,7 +45,7 @@ func (c *common) withNode(cmd *cobra.Command, name, given string) (f grownFile, 
 		f.path, f.entry = *c.file, entryOf(f.cfg, name, dsn, at.Host)
 		err = f.insert(c.check)
 	} else if was, _ := postgres.CheckDSN(old.DSN); was != at {
-		err = cli.Hint(fmt.Errorf("%s has %s at %s, not at %s", *c.file, name, was, at), "choose another name, or correct the file")
+		err = cli.Hint(fmt.Errorf("according to %s, %s is at %s, not at %s", *c.file, name, was, at), "choose another name, or correct the file")
 	}
 	return f, err
 }
@@ -57,7 +57,7 @@ func dsnLike(other, given string) (dsn string, at postgres.Endpoint, err error) 
 		return "", at, err
 	}
 	if len(own.Without(conninfo.Secrets()...)) < len(own) {
-		return "", at, errors.New("a password is not written into the cluster's file: use passfile=FILE, or add the node to the file yourself")
+		return "", at, errors.New("Healer does not write passwords into the configuration file: use passfile=FILE, or add the node to the file yourself")
 	}
 	like, err := conninfo.Parse(other)
 	if err != nil {
@@ -108,7 +108,7 @@ func (f *grownFile) insert(check config.DSNCheck) error {
 	lines := strings.Split(string(src), "\n")
 	first, last, ok := config.NodeLines(src, f.cfg.Nodes[len(f.cfg.Nodes)-1].Name)
 	if !ok || !strings.HasPrefix(strings.TrimLeft(lines[first-1], " "), "- ") {
-		return cli.Hint(fmt.Errorf("the list of nodes in %s cannot be extended as it is written", f.path), "add this entry yourself: "+f.entry)
+		return cli.Hint(fmt.Errorf("cannot add an entry to the list of nodes in %s because of the way the list is formatted", f.path), "add this entry yourself: "+f.entry)
 	}
 	indent, _, _ := strings.Cut(lines[first-1], "-")
 	f.text = strings.Join(slices.Insert(lines, last, indent+f.entry), "\n")

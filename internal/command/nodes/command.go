@@ -125,7 +125,7 @@ func (c *common) drop(cmd *cobra.Command, o dropOptions, yes bool) error {
 		return c.write(cmd.OutOrStdout(), d, d.write)
 	}
 	if !yes {
-		if err := cli.Confirm(cmd, o.node, "This cannot be taken back.", d.write); err != nil {
+		if err := cli.Confirm(cmd, o.node, "This cannot be undone.", d.write); err != nil {
 			return err
 		}
 	}
@@ -173,13 +173,13 @@ func (d *dropped) write(w io.Writer) error {
 		fmt.Fprintf(&b, "%s  %s: %s %s\n", verb, r.Node, r.Kind, r.Name)
 	}
 	for _, r := range d.Left {
-		fmt.Fprintf(&b, "left     %s: slot %s, which nobody reads from; if it fed %s: --slot %s/%s\n", r.Node, r.Name, d.Node, r.Node, r.Name)
+		fmt.Fprintf(&b, "left     %s: slot %s, which is unused; if it belonged to %s, remove it with --slot %s/%s\n", r.Node, r.Name, d.Node, r.Node, r.Name)
 	}
 	if d.Event != "" {
 		fmt.Fprintf(&b, "event node.dropped: %s\n", d.Event)
 	}
 	if d.quorum {
-		fmt.Fprintf(&b, "if the server of %s is ever used alone, its commits wait until you run there: %s\n", d.Node,
+		fmt.Fprintf(&b, "if you ever use the server of %s on its own, its commits will hang until you run this on it: %s\n", d.Node,
 			"ALTER SYSTEM RESET synchronous_standby_names; SELECT pg_reload_conf()")
 	}
 	fmt.Fprintf(&b, "then remove %s (node %s) from the file and reload the agents\n", d.Lines, d.Node)

@@ -64,7 +64,7 @@ func (m *observed) planDrop(ctx context.Context, o dropOptions) (t planner.Trigg
 
 // unsent is what only the node has, according to the agent that knows most of its log.
 func (m *observed) unsent(node string) topology.Unsent {
-	out := topology.Unsent{UnsentUnknown: "no agent that answers knows how far " + node + " had written its log"}
+	out := topology.Unsent{UnsentUnknown: "no reachable agent knows the last WAL position of " + node}
 	var end topology.LSN
 	for _, name := range m.Config.Names() { // if several know the same, the first
 		for _, n := range m.agents[name].Nodes {
@@ -80,11 +80,11 @@ func (m *observed) unsent(node string) topology.Unsent {
 func (d *dropped) goes() string {
 	switch {
 	case d.UnsentBytes == nil:
-		return "how much of its log goes with it is not known: " + d.UnsentUnknown
+		return "the amount of unsent WAL that will be lost is unknown: " + d.UnsentUnknown
 	case *d.UnsentBytes == 0:
 		return "no unsent WAL is known"
 	}
-	return fmt.Sprintf("%s of its log, which are only on %s, go with it", topology.SizeText(*d.UnsentBytes), d.Node)
+	return fmt.Sprintf("%s of WAL that exists only on %s will be lost", topology.SizeText(*d.UnsentBytes), d.Node)
 }
 
 // spelled describes losses in words.
@@ -95,7 +95,7 @@ func spelled(lost []events.Lost) string {
 		if l.Transactions >= 0 {
 			count = fmt.Sprint(l.Transactions)
 		}
-		parts = append(parts, fmt.Sprintf("%s lacks %s of its log, %s transactions", l.Node, topology.SizeText(l.Bytes), count))
+		parts = append(parts, fmt.Sprintf("%s is missing %s of the lost node's WAL, %s transactions", l.Node, topology.SizeText(l.Bytes), count))
 	}
 	if len(parts) == 0 {
 		return ""

@@ -25,7 +25,7 @@ func TestDrop(t *testing.T) {
 	l := newLab(t, 18)
 	l.fill()
 	l.fails("a live node is not dropped", "drop", "n1", "--yes")
-	l.fails("not in the file", "drop", "n9", "--yes")
+	l.fails("not in the configuration file", "drop", "n9", "--yes")
 
 	// Healer's slots for n1, and one of another program that must stay.
 	for _, n := range []string{"n2", "n3"} {
@@ -69,7 +69,7 @@ func TestDrop(t *testing.T) {
 	var d events.Dropped
 	l.Must(json.Unmarshal(e.Data, &d))
 	// No agent runs that knows the end of n1's log.
-	if d.Forced || len(d.Survivors) != 2 || d.UnsentBytes != nil || !strings.Contains(d.UnsentUnknown, "no agent that answers") {
+	if d.Forced || len(d.Survivors) != 2 || d.UnsentBytes != nil || !strings.Contains(d.UnsentUnknown, "no reachable agent") {
 		t.Errorf("event %+v", d)
 	}
 	// The survivors still replicate to each other.

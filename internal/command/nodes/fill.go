@@ -49,7 +49,7 @@ func copyFlags(cmd *cobra.Command) *fillOptions {
 
 func (o *fillOptions) check() error {
 	if o.fill.Jobs < 1 || o.fill.Pause < time.Millisecond || o.catchUp < time.Second {
-		return errors.New("--jobs must be 1 at least, --pause-limit 1ms, --catch-up-limit 1s")
+		return errors.New("--jobs must be at least 1, --pause-limit at least 1ms, and --catch-up-limit at least 1s")
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (m *observed) planFill(cmd *cobra.Command, kind planner.Kind, o *fillOption
 		if n.Engine != "" {
 			remedy := subtables.ByHand(n, o.node)
 			if kind == planner.Add {
-				return job, found, engine.Unsupported(n.Engine, "get a new node from Healer", remedy+"; then write it into the cluster's file")
+				return job, found, engine.Unsupported(n.Engine, "get a new node from Healer", remedy+"; then add it to the configuration file")
 			}
 			return job, found, engine.Unsupported(n.Engine, "have a node rebuilt by Healer", "healer node drop "+o.node+" --dry-run; then "+remedy)
 		}
@@ -92,7 +92,7 @@ func (m *observed) assumeReady() (unready error) {
 		for _, f := range n.Findings {
 			if f.Blocking {
 				unready = member.Obstacles(unready, &topology.Fault{
-					Code: string(planner.NodeNotReady), Hint: "on " + n.Name + ": " + f.Remedy, Err: fmt.Errorf("%s cannot take part: %s (%s)", n.Name, f.Detail, f.Code),
+					Code: string(planner.NodeNotReady), Hint: "on " + n.Name + ": " + f.Remedy, Err: fmt.Errorf("%s cannot take part in replication: %s (%s)", n.Name, f.Detail, f.Code),
 				})
 			}
 		}

@@ -87,8 +87,8 @@ func (m *observed) known(node string) error {
 		return nil
 	}
 	return &topology.Fault{
-		Code: "node_unknown", Hint: "the file has " + strings.Join(m.Config.Names(), ", "),
-		Err: fmt.Errorf("node %q is not in the file of cluster %s", node, m.Config.Cluster),
+		Code: "node_unknown", Hint: "the configured nodes are " + strings.Join(m.Config.Names(), ", "),
+		Err: fmt.Errorf("node %q is not in the configuration file of cluster %s", node, m.Config.Cluster),
 	}
 }
 

@@ -53,7 +53,7 @@ func TestReadmit(t *testing.T) {
 		!strings.Contains(say, "the risk: ") || pgtest.Value[int64](l.Lab, "n2", named) != 0 {
 		t.Fatalf("the wrong name: exit code %d\n%s", code, say)
 	}
-	if code, out, say := l.run(ctx, "n1\n", "readmit", "n1"); code != 0 || !strings.Contains(out, "counts as the server that was lost") {
+	if code, out, say := l.run(ctx, "n1\n", "readmit", "n1"); code != 0 || !strings.Contains(out, "is accepted as the same server that was lost") {
 		t.Fatalf("exit code %d\n%s%s", code, out, say)
 	}
 	for _, n := range []string{"n2", "n3"} {

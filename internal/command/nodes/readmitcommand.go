@@ -56,7 +56,7 @@ Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 	connections := cmd.Flags().StringToString("connection", nil, connectionUsage)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *catchUp < time.Second {
-			return cli.Usage(cmd, errors.New("--catch-up-limit must be 1s at least"))
+			return cli.Usage(cmd, errors.New("--catch-up-limit must be at least 1s"))
 		}
 		return c.readmit(cmd, args[0], readmitOptions{
 			dryRun: *dryRun, yes: *yes, force: *force, catchUp: *catchUp, connections: *connections,
@@ -83,7 +83,7 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 	defer m.Close()
 	for flag, name := range map[string]string{"prefer": o.merge.Prefer, "keep": o.merge.Keep} {
 		if _, known := m.Config.Node(name); !known && (name != "" || flag == "keep" && cmd.Flags().Changed(flag)) {
-			return cli.Usage(cmd, fmt.Errorf("--%s %s: the file has no such node, but %s", flag, cmp.Or(name, `""`), strings.Join(m.Config.Names(), ", ")))
+			return cli.Usage(cmd, fmt.Errorf("--%s %s: no such node; the configured nodes are %s", flag, cmp.Or(name, `""`), strings.Join(m.Config.Names(), ", ")))
 		}
 	}
 	takenBack, err := m.awaitTurn(cmd, node, o.catchUp, o.dryRun)
@@ -124,7 +124,7 @@ func (m *observed) confirmIdentity(cmd *cobra.Command, r *readmitted, o readmitO
 		return nil
 	}
 	if !o.yes {
-		if err := m.confirm(cmd, r.Node, "Nobody checks that afterwards.", r.write); err != nil {
+		if err := m.confirm(cmd, r.Node, "Healer will trust that this is the same server, and will not check it later.", r.write); err != nil {
 			return err
 		}
 	}
@@ -141,7 +141,7 @@ func (m *observed) reunite(cmd *cobra.Command, job workflow.Job, r *readmitted, 
 		return err
 	}
 	if !o.yes {
-		if err := m.confirm(cmd, r.Node, "This cannot be taken back.", r.write); err != nil {
+		if err := m.confirm(cmd, r.Node, "This cannot be undone.", r.write); err != nil {
 			return err
 		}
 	}

@@ -40,16 +40,17 @@ func (r *readmitted) write(w io.Writer) error {
 	}
 	switch {
 	case len(r.FencedOff) == 0:
-		fmt.Fprintf(&b, "there is nothing to confirm: no node is fenced off from %s as an unknown server\n", r.Node)
-		fmt.Fprintf(&b, "if it has lost transactions all the same, merge its rows with the others': healer node readmit %s --force --dry-run\n", r.Node)
+		fmt.Fprintf(&b, "there is nothing to confirm: no node has stopped replicating from %s because of doubts about its identity\n", r.Node)
+		fmt.Fprintf(&b, "if it has lost transactions nevertheless, merge its rows with the others': healer node readmit %s --force --dry-run\n", r.Node)
 	case r.Readmitted && r.agents:
-		fmt.Fprintf(&b, "%s counts as the server that was lost: the agents take it back (healer status); healer verify compares its rows with the others'\n", r.Node)
+		fmt.Fprintf(&b, "%s is accepted as the same server that was lost: the agents will rejoin it (healer status); healer verify compares its rows with the others'\n", r.Node)
 	case r.Readmitted:
-		fmt.Fprintf(&b, "%s counts as the server that was lost: agents take it back as soon as they run\n", r.Node)
+		fmt.Fprintf(&b, "%s is accepted as the same server that was lost: the agents will rejoin it as soon as they run\n", r.Node)
 	case r.Needless:
-		fmt.Fprintf(&b, "this proves that it is the same server: agents take %s back by themselves\n", r.Node)
+		fmt.Fprintf(&b, "this proves that it is the same server: the agents will rejoin %s automatically\n", r.Node)
 	default:
-		fmt.Fprintf(&b, "the risk: if it is another server, or an older state of this one, %s silently skip what it commits up to %s of its log, and its rows stay different; when in doubt: healer node rebuild %s --dry-run\n",
+		fmt.Fprintf(&b, "the risk: if it is another server, or an older state of this one, %s will silently skip its commits up to LSN %s, "+
+			"and its rows will stay different; when in doubt: healer node rebuild %s --dry-run\n",
 			strings.Join(r.FencedOff, " and "), r.Applied, r.Node)
 	}
 	_, err := io.WriteString(w, b.String())

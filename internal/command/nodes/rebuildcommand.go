@@ -65,7 +65,7 @@ func (c *common) rebuild(cmd *cobra.Command, o *fillOptions) error {
 		return c.write(cmd.OutOrStdout(), r, r.write)
 	}
 	if !o.yes {
-		if err := m.confirm(cmd, o.node, "This cannot be taken back.", r.write); err != nil {
+		if err := m.confirm(cmd, o.node, "This cannot be undone.", r.write); err != nil {
 			return err
 		}
 	}

@@ -39,7 +39,7 @@ func rebuiltOf(p planner.Plan, r member.Report) *rebuilt {
 		RowsCopied: r.RowsCopied, RowsCompared: r.RowsCompared, PauseMS: r.PauseMS, Sequences: r.Sequences, Notes: slices.Clone(r.Notes),
 	}
 	for _, s := range p.Idle {
-		out.Notes = append(out.Notes, fmt.Sprintf("nobody reads from slot %s on %s; if it fed %s: --slot %s/%s", s.Name, s.Node, p.Node, s.Node, s.Name))
+		out.Notes = append(out.Notes, fmt.Sprintf("slot %s on %s is unused; if it belonged to %s, remove it with --slot %s/%s", s.Name, s.Node, p.Node, s.Node, s.Name))
 	}
 	return out
 }
@@ -48,16 +48,16 @@ func rebuiltOf(p planner.Plan, r member.Report) *rebuilt {
 func rebuildOutline(p planner.Plan, count int) (lines []string) {
 	step := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 	if p.Resumed {
-		step("the rows on %s are complete from an earlier run: go on from there", p.Node)
+		step("an earlier run has already copied all rows to %s: continue from there", p.Node)
 	} else {
-		step("bar %s on %v, and drop what is left of its slots and subscriptions", p.Node, p.Survivors)
-		step("make the schema of %s on %s if it is not there", p.Source, p.Node)
-		step("make a slot for %s on every other survivor, and wait until %s has applied what came before", p.Node, p.Source)
-		step("stop applying changes on %s for a moment, to make its snapshot and slot, and copy %d tables", p.Source, count)
-		step("let %s read from %v, each from where the snapshot ends", p.Node, p.Survivors)
+		step("block replication from %s on %v, and drop its remaining slots and subscriptions", p.Node, p.Survivors)
+		step("create the schema of %s on %s if it is missing", p.Source, p.Node)
+		step("create a slot for %s on every other survivor, and wait until %s has applied all earlier changes", p.Node, p.Source)
+		step("briefly stop applying changes on %s to create a snapshot and a slot, then copy %d tables", p.Source, count)
+		step("subscribe %s to %v, starting where the snapshot ends", p.Node, p.Survivors)
 	}
-	step("let %v read from %s", p.Survivors, p.Node)
-	step("compare all rows of all nodes, set the sequences of %s beyond them, and take it back", p.Node)
+	step("subscribe %v to %s", p.Survivors, p.Node)
+	step("compare all rows of all nodes, advance the sequences of %s past the values in use, and rejoin it", p.Node)
 	return lines
 }
 
@@ -73,7 +73,7 @@ func (r *rebuilt) write(w io.Writer) error {
 	}
 	r.remarks(&b)
 	if r.Verified {
-		fmt.Fprintf(&b, "%d rows copied; %d rows compared, all equal; the source applied nothing for %d ms; event node.rejoined: %s\n",
+		fmt.Fprintf(&b, "%d rows copied; %d rows compared, all equal; replication to the source was paused for %d ms; event node.rejoined: %s\n",
 			r.RowsCopied, r.RowsCompared, r.PauseMS, r.Event)
 	}
 	_, err := io.WriteString(w, b.String())
@@ -82,7 +82,7 @@ func (r *rebuilt) write(w io.Writer) error {
 
 func (r *rebuilt) remarks(b *strings.Builder) {
 	for _, s := range r.Sequences {
-		fmt.Fprintf(b, "sequence %s gives %d next\n", s.Sequence, s.Next)
+		fmt.Fprintf(b, "the next value of sequence %s is %d\n", s.Sequence, s.Next)
 	}
 	for _, n := range r.Notes {
 		fmt.Fprintf(b, "note: %s\n", n)

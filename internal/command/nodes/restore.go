@@ -106,7 +106,7 @@ func (m *observed) restore(cmd *cobra.Command, o restoreOptions) (*restored, err
 		return out, err
 	}
 	if !o.yes {
-		if err := cli.Confirm(cmd, o.node, "All nodes go back to this node's backup.", out.write); err != nil {
+		if err := cli.Confirm(cmd, o.node, "All nodes will be restored to this node's backup.", out.write); err != nil {
 			return nil, err
 		}
 	}
@@ -152,7 +152,7 @@ func (r *restored) write(w io.Writer) error {
 func (r *restored) preview(b *strings.Builder) {
 	fmt.Fprintf(b, "%s get the schema and the rows of %s, and no node takes writes meanwhile\n", strings.Join(r.Refilled, ", "), r.Node)
 	if r.Resumed {
-		b.WriteString("an earlier run is not finished, and may have replaced rows already: nothing is saved again\n")
+		b.WriteString("an unfinished earlier run may have replaced rows already, so the current data is not saved again\n")
 		return
 	}
 	since := "the backup"
@@ -188,10 +188,10 @@ func rowCount(rows *int64) string {
 func (r *restored) outcome(b *strings.Builder) {
 	fmt.Fprintf(b, "the cluster is restored: %s equal %s (rows copied: %d)\n", strings.Join(r.Refilled, ", "), r.Node, r.RowsCopied)
 	for _, s := range r.Saved {
-		fmt.Fprintf(b, "what %s had before is in %s; pg_restore reads it\n", s.Node, s.File)
+		fmt.Fprintf(b, "the previous data of %s is saved in %s; read it with pg_restore\n", s.Node, s.File)
 	}
 	if r.Resumed {
-		b.WriteString("the earlier run has named the files that it saved: healer-*.dump\n")
+		b.WriteString("the previous data is in the files that the earlier run saved: healer-*.dump\n")
 	}
 	for _, n := range r.Notes {
 		fmt.Fprintf(b, "note: %s\n", n)

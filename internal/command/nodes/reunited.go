@@ -33,11 +33,11 @@ type reunited struct {
 func reunitedOf(p planner.Plan, r member.Report) *reunited {
 	node, peers := p.Node, strings.Join(p.Survivors, " and ")
 	return &reunited{Why: p.Because, Report: r.Reconciled, Sequences: r.Sequences, Notes: r.Notes, Saved: r.Saved, Steps: []string{
-		fmt.Sprintf("keep %s and %s from reading from each other, until all rows are equal", node, peers),
-		fmt.Sprintf("merge the rows: %s gets what it lacks, the others what %s has written since; of two versions the later stands", node, node),
-		fmt.Sprintf("set the sequences of %s beyond the rows", node),
-		fmt.Sprintf("make new slots, and let %s and %s read from each other from there", node, peers),
-		"compare once more what was written meanwhile, see that changes pass both ways, and take " + node + " back",
+		fmt.Sprintf("stop replication between %s and %s until all rows are equal", node, peers),
+		fmt.Sprintf("merge the rows: %s gets the changes that it has missed, and the others get the new writes of %s; of two versions of a row, the later wins", node, node),
+		fmt.Sprintf("advance the sequences of %s past the values in use", node),
+		fmt.Sprintf("create new slots, and restart replication between %s and %s from them", node, peers),
+		"compare the rows that were written meanwhile, check that changes replicate in both directions, and rejoin " + node,
 	}}
 }
 
@@ -66,7 +66,7 @@ func (d *reunited) findings(node string) string {
 		fmt.Fprintln(&b, d.Saved.Note())
 	}
 	for _, s := range d.Sequences {
-		fmt.Fprintf(&b, "sequence %s gives %d next\n", s.Sequence, s.Next)
+		fmt.Fprintf(&b, "the next value of sequence %s is %d\n", s.Sequence, s.Next)
 	}
 	for _, n := range d.Notes {
 		fmt.Fprintf(&b, "note: %s\n", n)

@@ -77,6 +77,6 @@ func (m *observed) confirm(cmd *cobra.Command, node, warning string, show func(i
 
 // writeJoined is the result of a command whose work another run has done.
 func writeJoined(w io.Writer, node string) error {
-	_, err := fmt.Fprintf(w, "%s was taken back by an agent or another command, without this command's options: healer recovery history shows that run\n", node)
+	_, err := fmt.Fprintf(w, "%s was already rejoined by an agent or another command, so this command's options were not used: healer recovery history shows that run\n", node)
 	return err
 }

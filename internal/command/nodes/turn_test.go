@@ -59,7 +59,7 @@ func TestCommandsJoinARunningReadmission(t *testing.T) {
 	ctx, forced := t.Context(), []string{"readmit", "n1", "--force", "--yes"}
 
 	// A question that nobody answers holds up no other run.
-	unanswered := l.pauseAt(ctx, "This cannot be taken back", "readmit", "n1", "--force")
+	unanswered := l.pauseAt(ctx, "This cannot be undone", "readmit", "n1", "--force")
 	first := l.pauseAt(ctx, "n1: survey", forced...)
 	unanswered(1, "")
 	l.fails("healer recovery cancel", "readmit", "n1", "--yes", "--catch-up-limit", "1s")
@@ -68,7 +68,7 @@ func TestCommandsJoinARunningReadmission(t *testing.T) {
 	add := l.pauseAt(ctx, waiting, "add", "n1", "--yes")
 	first(0, "")
 	readmit(0, `"joined": true`)
-	rebuild(0, "n1 was taken back by an agent or another command")
+	rebuild(0, "n1 was already rejoined by an agent or another command")
 	add(0, "n1 is a node of the mesh already")
 
 	// If the other run fails, the command does the work.

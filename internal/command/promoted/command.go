@@ -82,7 +82,7 @@ func (o options) check(c *config.Config, node string) error {
 	case o.wait <= 0:
 		return fmt.Errorf("--wait %s: use a time above zero, such as 30s", o.wait)
 	case !slices.Contains(c.Names(), node):
-		return fmt.Errorf("node %q is not in the file: use one of %s", node, strings.Join(c.Names(), ", "))
+		return fmt.Errorf("node %q is not in the configuration file: use one of %s", node, strings.Join(c.Names(), ", "))
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func (o options) writable(ctx context.Context, s *postgres.Server) error {
 		if postgres.Pause(ctx, pollEvery) != nil {
 			return &topology.Fault{
 				Code: "not_promoted", Node: s.Name(), Hint: "promote it, check that its dsn leads to the new primary, or raise --wait",
-				Err: fmt.Errorf("it accepts no writes after %s: %s", o.wait, why),
+				Err: fmt.Errorf("the server still does not accept writes after %s: %s", o.wait, why),
 			}
 		}
 	}
@@ -148,7 +148,7 @@ func (r report) write(w io.Writer, output string) error {
 		fmt.Fprintf(&b, "sequence %s %s on at %d\n", s.Sequence, verb, s.Next)
 	}
 	if len(r.Set) == 0 {
-		fmt.Fprintf(&b, "no sequence of %s is moved\n", r.Node)
+		fmt.Fprintf(&b, "no sequence of %s is advanced\n", r.Node)
 	}
 	for _, note := range r.Notes {
 		fmt.Fprintf(&b, "note: %s\n", note)

@@ -36,7 +36,7 @@ func (f Files) Client(secure bool) (*http.Client, error) {
 		if err != nil {
 			return nil, &topology.Fault{
 				Class: topology.Permanent, Code: "api_tls", Err: fmt.Errorf("TLS to the agents: %w", err),
-				Hint: "name files that this user can read: api.tls in the cluster's file, or --ca-file, --cert-file and --key-file",
+				Hint: "name files that this user can read: api.tls in the configuration file, or --ca-file, --cert-file and --key-file",
 			}
 		}
 		client = api.NewClient(src.Client())

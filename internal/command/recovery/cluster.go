@@ -95,5 +95,5 @@ func (m *cluster) known(flag, node string) error {
 	if node == "" {
 		return fmt.Errorf("--%s is missing: name one of %s", flag, strings.Join(m.Config.Names(), ", "))
 	}
-	return fmt.Errorf("--%s %s: the file has no such node, but %s", flag, node, strings.Join(m.Config.Names(), ", "))
+	return fmt.Errorf("--%s %s: no such node; the configured nodes are %s", flag, node, strings.Join(m.Config.Names(), ", "))
 }

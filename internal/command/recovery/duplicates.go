@@ -50,7 +50,7 @@ func (f foreseen) String() string {
 	}
 	return both + ": " + map[string]string{
 		"apart":     "they no longer collide, and are copied to all nodes",
-		outcomeAway: "only a node that takes no part has one of them",
+		outcomeAway: "one of them exists only on a node that is not taking part in replication",
 		outcomeAsk:  "you have to choose, because " + f.Why,
 		"merge":     "the second stays, and gets the rows that reference the first",
 		"replace":   "the second stays",
@@ -162,9 +162,9 @@ func unanswered(all []foreseen) error {
 	if len(open) == 0 {
 		return nil
 	}
-	hint := "start the node that is away"
+	hint := "start the node that is down"
 	if at := slices.IndexFunc(open, func(f foreseen) bool { return f.Outcome == outcomeAsk }); at >= 0 {
 		hint = duplicate.KeepBoth + duplicate.OrChoose(open[at].Nodes[0]) + ", with --table for one table"
 	}
-	return &topology.Fault{Code: "duplicate_undecided", Hint: hint, Err: fmt.Errorf("duplicates that stay undecided: %d; all other rows are replicated", len(open))}
+	return &topology.Fault{Code: "duplicate_undecided", Hint: hint, Err: fmt.Errorf("unresolved duplicates: %d; all other rows are replicated", len(open))}
 }

@@ -86,10 +86,10 @@ question stays open.`),
 	fs.BoolVar(&o.yes, "yes", false, "do not ask for the name of the cluster")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(*tables) > 0 && !fs.Changed("keep") {
-			return cli.Usage(cmd, errors.New("--table goes with --keep"))
+			return cli.Usage(cmd, errors.New("--table requires --keep"))
 		}
 		if o.showValues && !o.dryRun {
-			return cli.Usage(cmd, errors.New("--show-values goes with --dry-run"))
+			return cli.Usage(cmd, errors.New("--show-values requires --dry-run"))
 		}
 		for _, name := range *tables {
 			o.keepIn = append(o.keepIn, tableNamed(name))

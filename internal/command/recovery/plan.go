@@ -75,10 +75,10 @@ nothing to do and 2 when there is something.`),
 
 func explain(w io.Writer, p planner.Plan, t planner.Trigger, obs topology.Observation) {
 	if n, _ := obs.Node(t.Node); n.Reachable && t.Kind == planner.Recovery {
-		fmt.Fprintf(w, "%s answers: this is what its loss would ask for\n", t.Node)
+		fmt.Fprintf(w, "%s is up: this is the plan that would run if it were lost\n", t.Node)
 	}
 	if len(t.Lost) > 1 && t.Kind == planner.Recovery {
-		fmt.Fprintf(w, "not answering and taken for lost: %s\n", strings.Join(t.Lost[1:], ", "))
+		fmt.Fprintf(w, "not answering, and assumed to be lost: %s\n", strings.Join(t.Lost[1:], ", "))
 	}
 	fmt.Fprint(w, planner.Explain(p))
 }

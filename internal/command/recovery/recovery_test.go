@@ -176,7 +176,7 @@ func TestByHand(t *testing.T) {
 
 	// Impossible requests are refused with the reason.
 	slot := plan.Lanes[0].Slot
-	l.healer(1, "slots drop --node n2 --slot "+slot, "holds what n3 may lack", "--yes "+slot)
+	l.healer(1, "slots drop --node n2 --slot "+slot, "retains WAL that n3 may need", "--yes "+slot)
 	l.healer(0, "slots drop --node n2 --dry-run --slot "+slot+" --yes "+slot, "would have", "dropped")
 
 	// A recovery's clone, made by hand.
@@ -206,9 +206,9 @@ func TestByHand(t *testing.T) {
 
 	// A slot that is not Healer's, and a missing one.
 	theirs := l.Mesh.Slot("n2", "n1")
-	l.healer(1, "slots advance --node n2 --to-lsn 0/1 --slot "+theirs+" --yes "+theirs, "is not one of Healer's")
-	l.healer(1, "slots drop --node n2 --slot "+theirs, "is not one of Healer's", "--yes "+theirs)
-	l.healer(64, "slots drop --node n9 --slot x", "--node n9: the file has no such node, but n1, n2, n3")
+	l.healer(1, "slots advance --node n2 --to-lsn 0/1 --slot "+theirs+" --yes "+theirs, "was not created by Healer")
+	l.healer(1, "slots drop --node n2 --slot "+theirs, "was not created by Healer", "--yes "+theirs)
+	l.healer(64, "slots drop --node n9 --slot x", "--node n9: no such node; the configured nodes are n1, n2, n3")
 	l.healer(64, "slots advance --node n2 --slot x", "give either --to-lsn or --to-time")
 	l.healer(64, "recovery plan", "--failed is missing: name one of n1, n2, n3")
 

@@ -47,8 +47,8 @@ func (m *cluster) healLink(ctx context.Context, o order, d *ran, say io.Writer) 
 	for _, l := range d.Relays {
 		if res := out.Relayed[l.Direction()]; res.Ended && l.Carry && !res.Connected {
 			left = append(left, topology.Flow{Provider: l.Provider, Subscriber: l.Target, State: topology.FlowFailing, Cause: topology.Cause{
-				Kind: topology.CauseNoRoute, Detail: fmt.Sprintf("%s has caught up through %s, but does not reach %s", l.Target, l.Source, l.Provider),
-				Remedy: "restore the route; with links.heal: auto agents relay the link until then",
+				Kind: topology.CauseNoRoute, Detail: fmt.Sprintf("%s has caught up through %s, but still cannot connect to %s", l.Target, l.Source, l.Provider),
+				Remedy: "restore the network connection; with links.heal: auto, the agents relay the changes until then",
 			}})
 		}
 	}

@@ -106,7 +106,7 @@ func (o order) check(m *cluster) error {
 		}
 	}
 	if o.part.Source != "" && o.part.Source == o.part.Target {
-		return fmt.Errorf("--source and --target are both %s: nothing is carried from a node to itself", o.part.Source)
+		return fmt.Errorf("--source and --target are both %s: name two different nodes", o.part.Source)
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (m *cluster) recover(cmd *cobra.Command, f *flags, o order) error {
 		switch {
 		case d.Refusal == nil && !o.dryRun && !d.Empty():
 			if !asked {
-				means := "The survivors stay fenced off from " + o.failed + " until it returns."
+				means := "The survivors will not replicate from " + o.failed + " until it rejoins."
 				if err := cli.Confirm(cmd, o.failed, means, func(w io.Writer) error { d.explain(w); return nil }); err != nil {
 					return err
 				}
@@ -163,8 +163,7 @@ func (m *cluster) prepare(ctx context.Context, o order) (*ran, error) {
 	}
 	if refusal != nil && refusal.Reason == planner.ProviderUnknown {
 		// Agents remember what the lost node answered while it was up.
-		refusal.Remedy = "let an agent run that knew " + o.failed + ", or give " + o.failed +
-			" the dsn in the file that leads where the subscription's connection string does"
+		refusal.Remedy = "start an agent that was running while " + o.failed + " was up, or set the dsn of " + o.failed + " in the configuration file to the address in the subscription's connection string"
 	}
 	if refusal == nil {
 		refusal = m.agentsSay(ctx, o.failed)
@@ -202,7 +201,7 @@ func (m *cluster) agentsSay(ctx context.Context, failed string) *planner.Refusal
 		for _, e := range s.Control {
 			if e.Kind == control.Cancellation && control.PlanOf(e.Subject).Node == failed {
 				return &planner.Refusal{
-					Reason: planner.WasCancelled, Why: "an operator has cancelled the recovery of " + failed + ", and the agents wind it down",
+					Reason: planner.WasCancelled, Why: "an operator has cancelled the recovery of " + failed + ", and the agents are stopping it",
 					Remedy: "healer recovery ack --failed " + failed,
 				}
 			}
@@ -211,7 +210,7 @@ func (m *cluster) agentsSay(ctx context.Context, failed string) *planner.Refusal
 			if other.Name == failed && other.Life == api.LifeUp && other.Reachable {
 				return &planner.Refusal{
 					Reason: planner.NodeAlive, Node: failed, Wait: true, Remedy: "healer status",
-					Why: fmt.Sprintf("%s does not answer here, but it answers the agent of %s: it would be taken back at once", failed, n.Name),
+					Why: fmt.Sprintf("%s cannot be reached from this host, but the agent of %s can reach it, so the agents would rejoin it at once", failed, n.Name),
 				}
 			}
 		}
@@ -277,8 +276,8 @@ func (d *ran) verdict(ctx context.Context) error {
 		return nil
 	case ctx.Err() != nil:
 		return &topology.Fault{
-			Code: "interrupted", Err: errors.New("interrupted: what was carried stays, and the marks say what is left"),
-			Hint: "run it again, or let an agent run",
+			Code: "interrupted", Err: errors.New("interrupted: the transactions replayed so far are kept, and the next run continues from there"),
+			Hint: "run the command again, or let an agent finish",
 		}
 	case d.Outcome.State == executor.Yielded:
 		return &topology.Fault{

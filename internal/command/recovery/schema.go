@@ -107,7 +107,7 @@ func (m *cluster) planSchemas(ctx context.Context, o schemaOrder) (*schemasSynce
 	var lost []string
 	for _, n := range w.Observation.Nodes {
 		if n.Engine != "" {
-			return nil, engine.Unsupported(n.Engine, "carry schema changes", "let "+n.Engine+" replicate DDL")
+			return nil, engine.Unsupported(n.Engine, "replicate schema changes through Healer", "let "+n.Engine+" replicate DDL")
 		}
 		if !n.Reachable {
 			lost = append(lost, n.Name)
@@ -147,12 +147,12 @@ func (m *cluster) readSchemas(ctx context.Context, o schemaOrder, w planner.Worl
 		memory, err = agreed.Open(agreed.File(o.dataDir))
 		if err != nil || memory.Empty() {
 			return nil, q, &topology.Fault{
-				Code: "schema_unknown", Err: errors.Join(fmt.Errorf("%s does not show on which schema the nodes have agreed", o.dataDir), err),
-				Hint: "give --data-dir the directory of an agent; or name the node that has the changes: healer schema sync --from NODE --dry-run",
+				Code: "schema_unknown", Err: errors.Join(fmt.Errorf("%s has no record of the last schema that the nodes had in common", o.dataDir), err),
+				Hint: "point --data-dir at an agent's data directory; or name the node that has the changes: healer schema sync --from NODE --dry-run",
 			}
 		}
 	} else if !slices.Contains(sound, o.from) {
-		return nil, q, &topology.Fault{Code: string(planner.NodeNotReady), Node: o.from, Hint: "healer status", Err: errors.New("it does not take part in the mesh now")}
+		return nil, q, &topology.Fault{Code: string(planner.NodeNotReady), Node: o.from, Hint: "healer status", Err: errors.New("the node is not taking part in replication at the moment")}
 	}
 	for _, node := range followers {
 		now, err := schemachange.Read(ctx, m.Servers[node], m.Config.Schema.Local, nil)
@@ -177,8 +177,8 @@ func (s *schemasSynced) table(w io.Writer) {
 	}
 	switch {
 	case s.behind:
-		fmt.Fprintln(w, "recorded schema changes are still on their way to a node, and are left to its subscriptions: see healer status")
+		fmt.Fprintln(w, "some schema changes are still being replicated by the subscriptions, so this command leaves them alone: see healer status")
 	case len(s.Plans) == 0 && s.Left == nil:
-		fmt.Fprintln(w, "no node lacks a schema change of another")
+		fmt.Fprintln(w, "no node is missing a schema change from another node")
 	}
 }

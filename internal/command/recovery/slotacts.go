@@ -35,7 +35,7 @@ advanced.`),
 		return f.run(cmd, func(m *cluster) error {
 			err := errors.Join(m.known("node", *node), m.known("for", *to), m.known("failed", *failed))
 			if err == nil && (*node == *to || *node == *failed || *to == *failed) {
-				return errors.New("--node, --for and --failed must be three nodes")
+				return errors.New("--node, --for and --failed must name three different nodes")
 			}
 			return err
 		}, func(m *cluster) error {
@@ -132,7 +132,7 @@ func (m *cluster) find(ctx context.Context, d done, when time.Time) (done, error
 	case !ok:
 		return d, &topology.Fault{
 			Code: "no_such_commit", Node: d.Node, Hint: "name an earlier time",
-			Err: fmt.Errorf("no transaction behind slot %s has a commit timestamp of %s or later", d.Slot, when.Format(time.RFC3339)),
+			Err: fmt.Errorf("the WAL retained by slot %s has no transaction with a commit timestamp of %s or later", d.Slot, when.Format(time.RFC3339)),
 		}
 	}
 	d.To = c.Begin
@@ -151,12 +151,12 @@ func ours(node string, s topology.Slot, again, verb string) error {
 		}
 		return &topology.Fault{
 			Code: "not_confirmed", Node: node, Hint: "--yes " + s.Name,
-			Err: fmt.Errorf("slot %s holds what %s may lack: repeat its name to %s it all the same", s.Name, s.To, verb),
+			Err: fmt.Errorf("slot %s retains WAL that %s may need in a recovery: to %s it anyway, repeat its name with --yes", s.Name, s.To, verb),
 		}
 	default:
 		return &topology.Fault{
-			Code: "not_ours", Node: node, Hint: "use the tool that made it",
-			Err: fmt.Errorf("slot %s is not one of Healer's: it is not Healer's to %s", s.Name, verb),
+			Code: "not_ours", Node: node, Hint: "use the tool that created it",
+			Err: fmt.Errorf("slot %s was not created by Healer, so Healer will not %s it", s.Name, verb),
 		}
 	}
 }

@@ -83,7 +83,7 @@ positions are LSNs in the WAL of the node that has the slot.`),
 			for name, problem := range l.Silent {
 				return &topology.Fault{
 					Class: topology.Transient, Code: "node_unreachable", Node: name,
-					Hint: "see that the server runs and accepts the DSN of the file", Err: fmt.Errorf("its slots are not known: %s", problem),
+					Hint: "check that the server is running and accepts the dsn in the configuration file", Err: fmt.Errorf("cannot read the replication slots: %s", problem),
 				}
 			}
 			return nil
@@ -137,13 +137,13 @@ func slotOf(obs topology.Observation, node, name string) (topology.Slot, error) 
 	if !n.Reachable {
 		return topology.Slot{}, &topology.Fault{
 			Class: topology.Transient, Code: "node_unreachable", Node: node,
-			Hint: "see that the server runs and accepts the DSN of the file", Err: fmt.Errorf("%s", n.Problem),
+			Hint: "check that the server is running and accepts the dsn in the configuration file", Err: fmt.Errorf("%s", n.Problem),
 		}
 	}
 	i := slices.IndexFunc(n.Slots, func(s topology.Slot) bool { return s.Name == name })
 	if i < 0 {
 		return topology.Slot{}, &topology.Fault{
-			Code: "slot_missing", Node: node, Hint: "healer slots list --all shows those there are",
+			Code: "slot_missing", Node: node, Hint: "healer slots list --all shows the existing slots",
 			Err: fmt.Errorf("there is no logical slot %q in database %s", name, n.Database),
 		}
 	}

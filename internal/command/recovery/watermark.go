@@ -63,8 +63,8 @@ positions may still advance.`),
 			w := watermarksOf(obs, *failed)
 			if len(w.Nodes) == 0 {
 				return &topology.Fault{
-					Class: topology.Transient, Code: "no_survivors", Hint: "see that the other servers run and accept the DSNs of the file",
-					Err: errors.New("no node that answers is known to subscribe to " + *failed),
+					Class: topology.Transient, Code: "no_survivors", Hint: "check that the other servers are running and accept the DSNs in the configuration file",
+					Err: errors.New("none of the reachable nodes is known to subscribe to " + *failed),
 				}
 			}
 			m.addCommitTimes(cmd.Context(), w, obs)
@@ -123,7 +123,7 @@ func (w watermarks) table(out io.Writer) {
 	}
 	fmt.Fprintf(out, "%s: least %s, greatest %s (%s)\n", w.Origin, w.Min, w.Max, state)
 	if len(w.Silent) > 0 {
-		fmt.Fprintf(out, "not answering, what they have is not known: %s\n", strings.Join(w.Silent, ", "))
+		fmt.Fprintf(out, "not answering, so their progress is unknown: %s\n", strings.Join(w.Silent, ", "))
 	}
 	var t cli.Table
 	t.Row("NODE", "PROGRESS", "BEHIND", "SOURCE", "FENCED", "COMMITTED")

@@ -47,9 +47,9 @@ type broughtBack struct {
 }
 
 func (c chosen) bringBack(ctx context.Context, r *verify.Restorer, tables []topology.TableName, dryRun bool) (*broughtBack, error) {
-	b := &broughtBack{Node: r.Nodes[0], Next: "to carry it to the other nodes, whose replication from it waits meanwhile: healer schema sync"}
+	b := &broughtBack{Node: r.Nodes[0], Next: "run healer schema sync to replicate it; until then, the other nodes' replication from this node waits"}
 	if c.cfg.Schema.Heal == config.HealSchema {
-		b.Next = "the agents carry it to the other nodes"
+		b.Next = "the agents will replicate it to the other nodes"
 	}
 	conn, err := r.Session(ctx, b.Node)
 	if err != nil {

@@ -69,7 +69,7 @@ func (f *flags) choose(cmd *cobra.Command, id, table string) (c chosen, err erro
 		return c, err
 	}
 	if c.file.Cluster != c.cfg.Cluster {
-		return c, cli.Usage(cmd, fmt.Errorf("repair %s is of cluster %s, not %s: give --config that cluster's file", id, c.file.Cluster, c.cfg.Cluster))
+		return c, cli.Usage(cmd, fmt.Errorf("repair %s belongs to cluster %s, not %s: pass that cluster's configuration file with --config", id, c.file.Cluster, c.cfg.Cluster))
 	}
 	c.tables, err = tablesOf(c.file, table)
 	if err != nil {
@@ -85,7 +85,7 @@ func (f *flags) find(ctx context.Context, c *config.Config, id string) (*saved.F
 			return file, err
 		}
 	}
-	said := []string{fmt.Sprintf("no running agent has a repair %q, and this user finds none in %s", id, strings.Join(f.dirs(c), " or "))}
+	said := []string{fmt.Sprintf("no running agent knows a repair %q, and this user cannot find it in %s", id, strings.Join(f.dirs(c), " or "))}
 	for _, agent := range ask(ctx, c, id) {
 		if len(agent.Repairs) > 0 {
 			return openAgents(agent.Repairs[0].Directory, id, agent)
@@ -96,7 +96,7 @@ func (f *flags) find(ctx context.Context, c *config.Config, id string) (*saved.F
 	}
 	return nil, &topology.Fault{
 		Code: "repair_unknown", Err: errors.New(strings.Join(said, "; ")),
-		Hint: "see healer repairs list; for a command's repair be the same user on the same host, for a stopped agent's give --data-dir",
+		Hint: "see healer repairs list; if a command made the repair, run this as the same user on the same host; if its agent is stopped, use --data-dir",
 	}
 }
 
@@ -107,7 +107,7 @@ func openAgents(dir, id string, agent api.Repairs) (*saved.File, error) {
 	}
 	return nil, &topology.Fault{
 		Code: "repair_elsewhere", Hint: "run the command there, as root or as the agent's user",
-		Err: fmt.Errorf("the agent of %s holds the rows of repair %s, on host %s in %s", agent.Agent, id, agent.Repairs[0].Host, dir),
+		Err: fmt.Errorf("the agent of %s has the saved rows of repair %s, on host %s in %s", agent.Agent, id, agent.Repairs[0].Host, dir),
 	}
 }
 

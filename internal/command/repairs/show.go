@@ -96,5 +96,5 @@ func (s shown) table(w io.Writer) {
 			fmt.Fprintf(w, "and %d more: --limit 0 shows all\n", more)
 		}
 	}
-	fmt.Fprintf(w, "\nto put them back, begin with: healer repairs undo %s --dry-run\n", s.ID)
+	fmt.Fprintf(w, "\nto restore them, begin with: healer repairs undo %s --dry-run\n", s.ID)
 }

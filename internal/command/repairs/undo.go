@@ -98,7 +98,7 @@ func (c chosen) because(reason string) (chosen, error) {
 		}
 	}
 	if len(c.tables) == 0 {
-		return c, fmt.Errorf("--reason %s: no row was saved for that; the repair has %s", reason, strings.Join(slices.Sorted(maps.Keys(reasons)), ", "))
+		return c, fmt.Errorf("--reason %s: no row was saved for that reason; this repair has the reasons %s", reason, strings.Join(slices.Sorted(maps.Keys(reasons)), ", "))
 	}
 	return c, nil
 }
@@ -233,7 +233,7 @@ func (u undone) table(w io.Writer) {
 	}
 	u.Dropped.table(w, did)
 	for _, node := range u.Away {
-		fmt.Fprintln(w, node, "is fenced off, and gets the rows when it is taken back")
+		fmt.Fprintln(w, node, "is fenced off, and will get the rows when it rejoins")
 	}
 	if u.Saved != nil {
 		fmt.Fprintln(w, u.Saved.Note())

@@ -62,7 +62,7 @@ Exits 0 when the schemas are equal, 1 when they differ, 3 when a node could not 
 			return err
 		}
 		if _, ok := c.Node(*like); !ok && cmd.Flags().Changed("like") {
-			return cli.Usage(cmd, fmt.Errorf("--like %s: the file has no such node, but %s", *like, strings.Join(c.Names(), ", ")))
+			return cli.Usage(cmd, fmt.Errorf("--like %s: no such node; the configured nodes are %s", *like, strings.Join(c.Names(), ", ")))
 		}
 		schemas, unread := read(cmd.Context(), c)
 		if len(schemas) == 0 || *like != "" && schemas[*like] == nil {

@@ -111,7 +111,7 @@ func (r reader) read(ctx context.Context, at place, keyColumns []string, keys []
 	}
 	t := r.tables[at]
 	if t == nil || t.KeyOn(keyColumns) == nil {
-		return fmt.Errorf("it has no table %s with that key", at.table)
+		return fmt.Errorf("the node has no table %s with that key", at.table)
 	}
 	columns := t.Stored()
 	for _, f := range into {
@@ -127,7 +127,7 @@ func (r reader) read(ctx context.Context, at place, keyColumns []string, keys []
 func (r reader) session(ctx context.Context, node string) (*pgconn.PgConn, error) {
 	server, known := r.servers[node]
 	if !known {
-		return nil, fmt.Errorf("the file has no node %s", node)
+		return nil, fmt.Errorf("node %s is not in the configuration file", node)
 	}
 	if r.conns[node] == nil && r.failed[node] == nil {
 		conn, err := server.Session(ctx)

@@ -98,7 +98,7 @@ func (s *settings) check(c *config.Config, now time.Time) (events.Filter, error)
 	// A finite output must be in order.
 	f := events.Filter{Kinds: s.kind, InOrder: !s.follow}
 	if s.timeout <= 0 {
-		return f, fmt.Errorf("--timeout %s: use a length above zero, such as 10s", s.timeout)
+		return f, fmt.Errorf("--timeout %s: use a duration above zero, such as 10s", s.timeout)
 	}
 	if s.limit < 0 {
 		return f, fmt.Errorf("--limit %d: use 1 or more, or 0 for no limit", s.limit)
@@ -107,7 +107,7 @@ func (s *settings) check(c *config.Config, now time.Time) (events.Filter, error)
 		return f, fmt.Errorf("--kind %q: %w: use a kind, or a pattern such as 'recovery.*', '*.failed' or '>'", s.kind, err)
 	}
 	if names := append(c.Names(), c.WitnessNames()...); s.node != "" && !slices.Contains(names, s.node) {
-		return f, fmt.Errorf("--node %q is not in the file: use one of %s", s.node, strings.Join(names, ", "))
+		return f, fmt.Errorf("--node %q is not in the configuration file: use one of %s", s.node, strings.Join(names, ", "))
 	}
 	from := s.from
 	if from == "" && !s.follow {

@@ -61,7 +61,7 @@ func (w *work) leave(no []obstacle) (hard []obstacle) {
 // disabled is a subscription that stays disabled, with the statements to enable or drop it.
 func (m *observed) disabled(ctx context.Context, node string, f topology.Fence, why *topology.Fault) ([]thing, error) {
 	if f.Subscription == "" {
-		return []thing{{Node: node, Kind: kindSubscription, Name: "to " + f.Origin, Why: "it is gone"}}, nil
+		return []thing{{Node: node, Kind: kindSubscription, Name: "to " + f.Origin, Why: "the subscription no longer exists"}}, nil
 	}
 	enable, drop, err := m.Engine.ByHand(ctx, node, f.Subscription)
 	if err != nil {
@@ -69,6 +69,6 @@ func (m *observed) disabled(ctx context.Context, node string, f topology.Fence, 
 	}
 	return []thing{{
 		Node: node, Kind: kindSubscription, Name: f.Subscription, Why: "it stays disabled: " + why.Err.Error(),
-		ByHand: fmt.Sprintf("on %s, once %s is there as the others knew it: %s; or, if it is gone for good: %s", node, f.Origin, enable, drop),
+		ByHand: fmt.Sprintf("on %s, once %s is back with all its data and slots: %s; or, if it is gone for good: %s", node, f.Origin, enable, drop),
 	}}, nil
 }

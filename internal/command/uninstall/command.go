@@ -99,7 +99,7 @@ func (f flags) run(cmd *cobra.Command, c *config.Config) error {
 		return err
 	}
 	if len(w.Removed) > 0 && !f.yes {
-		if err := cli.Confirm(cmd, c.Cluster, "Lost nodes are not healed any more.", w.write); err != nil {
+		if err := cli.Confirm(cmd, c.Cluster, "Healer will no longer recover this cluster when a node is lost.", w.write); err != nil {
 			return err
 		}
 	}
@@ -128,7 +128,7 @@ func (f flags) refused(w *work, no error) error {
 	case len(w.Running) > 0:
 		return &topology.Fault{
 			Class: topology.Permanent, Code: "agents_run", Hint: "stop them: systemctl disable --now healer-agent; or --force",
-			Err: fmt.Errorf("nothing was done: agents run: %s", strings.Join(w.Running, ", ")),
+			Err: fmt.Errorf("nothing was done: agents are still running: %s", strings.Join(w.Running, ", ")),
 		}
 	case len(w.Unread) > 0 && no == nil:
 		return &topology.Fault{
@@ -209,10 +209,10 @@ func (w *work) write(out io.Writer) error {
 		fmt.Fprintf(&b, "not read  %s: it does not answer; run this again when it is back\n", n)
 	}
 	if len(w.Running) > 0 {
-		fmt.Fprintf(&b, "agents run on %s: they make all of it again\n", strings.Join(w.Running, ", "))
+		fmt.Fprintf(&b, "agents are running on %s: they will create all of this again\n", strings.Join(w.Running, ", "))
 	}
 	if len(w.Removed) == 0 {
-		fmt.Fprintf(&b, "nothing of Healer's is left on the nodes that answer\n")
+		fmt.Fprintf(&b, "no Healer objects are left on the reachable nodes\n")
 	}
 	_, err := io.WriteString(out, b.String())
 	return err

@@ -24,7 +24,7 @@ func (m *observed) planJournal(ctx context.Context, w *work) error {
 		}
 		published = published || len(state.Publications) > 0
 		if state.Installed() {
-			found = append(found, thing{Node: n.Name, Kind: kindSchema, Name: schema.JournalSchema, Why: "with its event triggers: migrations change only one node"})
+			found = append(found, thing{Node: n.Name, Kind: kindSchema, Name: schema.JournalSchema, Why: "with its event triggers: migrations will no longer be replicated"})
 		}
 	}
 	down := len(w.Unread) > 0 || slices.ContainsFunc(w.Left, func(t thing) bool { return t.Kind == kindSubscription })
@@ -33,7 +33,7 @@ func (m *observed) planJournal(ctx context.Context, w *work) error {
 		return nil
 	}
 	for _, t := range found {
-		t.Why = "a schema change may still be on its way over a link that is down"
+		t.Why = "a schema change may not have been replicated yet, because a link is down"
 		t.ByHand = "run this again when all links work; or, if that node is gone for good, on " + t.Node + ": SELECT healer_ddl.uninstall()"
 		w.Left = append(w.Left, t)
 	}
@@ -51,7 +51,7 @@ func (m *observed) drainJournal(ctx context.Context) error {
 	}
 	if err != nil {
 		return refuse("links_behind", "", "let running migrations end and all links catch up, and run the command again",
-			"schema changes may still be on their way: %w", err)
+			"some schema changes may not have been replicated yet: %w", err)
 	}
 	return nil
 }

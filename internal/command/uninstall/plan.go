@@ -115,7 +115,7 @@ func refusals(no []obstacle) error {
 			hints = append(hints, o.Hint)
 		}
 		if len(o.left) > 0 {
-			forced = "; or --force, which takes back the rest and says what to do by hand"
+			forced = "; or use --force, which removes everything else and lists what to do by hand"
 		}
 	}
 	return &topology.Fault{
@@ -131,13 +131,13 @@ func refuse(code, node, hint, format string, args ...any) *topology.Fault {
 // busy refuses while a recovery uses a node.
 func (m *observed) busy(n topology.NodeState) (no []obstacle) {
 	for _, origin := range n.Applying {
-		no = append(no, obstacle{Fault: refuse("recovery_running", n.Name, "let it end: healer status",
+		no = append(no, obstacle{Fault: refuse("recovery_running", n.Name, "wait until it has finished: healer status",
 			"%s: a recovery of %s is under way", n.Name, origin)})
 	}
 	for _, sub := range n.Subscriptions {
 		if sub.TakenOver() && !term.Holds(sub) {
 			no = append(no, obstacle{Fault: refuse("recovery_running", n.Name, "finish that first: healer link heal --dry-run",
-				"%s: subscription %s is disabled while its link is healed", n.Name, sub.Name)})
+				"%s: subscription %s is disabled while Healer is fixing it", n.Name, sub.Name)})
 		}
 	}
 	return no
@@ -146,11 +146,11 @@ func (m *observed) busy(n topology.NodeState) (no []obstacle) {
 // blocks are what keeps a node from replicating, or its clients from writing.
 func (m *observed) blocks(ctx context.Context, n topology.NodeState) (found []thing, _ error) {
 	for _, f := range n.Fences {
-		found = append(found, thing{Node: n.Name, Kind: kindFence, Name: f.Subscription, fence: f, Why: "reads from " + f.Origin + " again"})
+		found = append(found, thing{Node: n.Name, Kind: kindFence, Name: f.Subscription, fence: f, Why: "replicates from " + f.Origin + " again"})
 	}
 	for _, sub := range n.Subscriptions {
 		if term.Holds(sub) {
-			found = append(found, thing{Node: n.Name, Kind: kindHold, Name: sub.Name, held: sub, Why: "reads from " + sub.Provider + " again"})
+			found = append(found, thing{Node: n.Name, Kind: kindHold, Name: sub.Name, held: sub, Why: "replicates from " + sub.Provider + " again"})
 		}
 	}
 	settings, err := m.settings(ctx, n.Name)
@@ -170,7 +170,7 @@ func (m *observed) things(ctx context.Context, n topology.NodeState) (found, lef
 			found = append(found, thing{Node: n.Name, Kind: kindSlot, Name: s.Name})
 		case topology.SlotMesh:
 			if s.Name == topology.MeshSlotName(n.Database, n.Name, s.To) {
-				left = append(left, thing{Node: n.Name, Kind: kindSlot, Name: s.Name, Why: "a rebuild made it, and it feeds " + s.To})
+				left = append(left, thing{Node: n.Name, Kind: kindSlot, Name: s.Name, Why: "a rebuild created it, and " + s.To + " replicates from it"})
 			}
 		}
 	}
@@ -228,7 +228,7 @@ func (m *observed) fencedOff(node string) bool {
 func (m *observed) open() (no []obstacle) {
 	for _, n := range m.seen.Nodes {
 		for _, g := range n.Gaps {
-			why := fmt.Sprintf("the rows carried from the log of %s are not verified", g.Origin)
+			why := fmt.Sprintf("the replayed transactions of %s have not been verified", g.Origin)
 			no = append(no, obstacle{
 				Fault: refuse("recovery_unfinished", n.Name, "start the agents and let the recovery end: healer status", "%s: %s", n.Name, why),
 				left:  []thing{{Node: n.Name, Kind: kindRows, Name: "of " + g.Origin, Why: why, ByHand: compare}},
@@ -236,10 +236,10 @@ func (m *observed) open() (no []obstacle) {
 		}
 		for _, b := range n.Bars {
 			no = append(no, obstacle{
-				Fault: refuse(b.Reason, b.Node, "healer node readmit, rebuild or drop "+b.Node, "%s keeps %s barred: %s", n.Name, b.Node, b.Reason),
+				Fault: refuse(b.Reason, b.Node, "readmit, rebuild or drop "+b.Node+" with healer node", "%s keeps %s barred: %s", n.Name, b.Node, b.Reason),
 				left: []thing{{
-					Node: n.Name, Kind: kindRows, Name: "of " + b.Node, ByHand: "empty " + b.Node + " and fill it from another node before anybody reads from it again",
-					Why: "it was refused as " + b.Reason + ": it is not the server that the others were reading from, or lacks what they have of it",
+					Node: n.Name, Kind: kindRows, Name: "of " + b.Node, ByHand: "empty " + b.Node + " and copy another node's data to it before any node replicates from it again",
+					Why: "it was not allowed to rejoin (" + b.Reason + "): it is not the server that the other nodes were replicating from, or it has lost transactions that they received from it",
 				}},
 			}.unless(m.fencedOff(b.Node)))
 		}
@@ -250,25 +250,25 @@ func (m *observed) open() (no []obstacle) {
 // takesBack returns why a node must not be read from again; nil if it may.
 func (m *observed) takesBack(ctx context.Context, node string) *topology.Fault {
 	if _, known := m.Config.Node(node); !known {
-		return refuse("node_unknown", node, "put "+node+" back into the file, or drop it: healer node drop "+node+" --dry-run",
-			"nodes are fenced off from %s, which is not in the file", node)
+		return refuse("node_unknown", node, "add "+node+" to the configuration file again, or drop it: healer node drop "+node+" --dry-run",
+			"replication from %s is disabled (fenced), and that node is not in the configuration file", node)
 	}
 	if f, _ := m.seen.Node(node); !f.Reachable {
-		return refuse("node_unreachable", node, "start it and let the agents take it back, or give it up: healer node drop "+node+" --dry-run",
+		return refuse("node_unreachable", node, "start it and let the agents rejoin it, or drop it: healer node drop "+node+" --dry-run",
 			"the others are fenced off from %s, which does not answer (%s)", node, f.Problem)
 	}
 	t := planner.Trigger{Kind: planner.Rejoin, Node: node, Incarnation: "uninstall"}
 	p, refusal, err := workflow.Plan(ctx, m.Engine, t, m.seen, member.Allowed(m.Config))
 	switch {
 	case err != nil:
-		return refuse("not_readable", node, "see what it says, and try again", "%s cannot be judged: %w", node, err)
+		return refuse("not_readable", node, "remove the cause, and try again", "cannot determine whether %s can rejoin: %w", node, err)
 	case refusal != nil:
 		return refuse(string(refusal.Reason), node, refusal.Remedy, "the others are fenced off from %s: %s", node, refusal.Why)
 	}
 	for _, s := range p.Steps {
 		if !slices.Contains([]planner.StepKind{planner.StepCheck, planner.StepUnfence, planner.StepDrain, planner.StepRelease}, s.Kind) {
-			return refuse("recovery_unfinished", node, "start the agents and let them take it back: healer status",
-				"taking %s back is more than to read from it again: %s", node, s.Then)
+			return refuse("recovery_unfinished", node, "start the agents and let them rejoin it: healer status",
+				"%s cannot rejoin just by enabling its subscriptions; this step is needed too: %s", node, s.Then)
 		}
 	}
 	return nil
@@ -299,7 +299,7 @@ func (m *observed) subscribed() (no []obstacle) {
 				if p != "healer" && p != "healer_inserts" {
 					continue
 				}
-				why := fmt.Sprintf("subscription %s of %s reads it", s.Name, n.Name)
+				why := fmt.Sprintf("subscription %s on %s uses it", s.Name, n.Name)
 				no = append(no, obstacle{
 					Fault: refuse("publication_in_use", n.Name, "on "+n.Name+": ALTER SUBSCRIPTION ... SET PUBLICATION, to one of your own",
 						"Healer's own publication %s: %s", p, why),

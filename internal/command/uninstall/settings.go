@@ -17,7 +17,7 @@ func (m *observed) settings(ctx context.Context, node string) (found []thing, _ 
 		return nil, err
 	}
 	if waits {
-		found = append(found, thing{Node: node, Kind: kindSetting, Name: standbyNames, Why: "commits wait for no other node any more"})
+		found = append(found, thing{Node: node, Kind: kindSetting, Name: standbyNames, Why: "commits will no longer wait for other nodes"})
 	}
 	switched, err := access.Switched(ctx, m.Servers[node])
 	if switched {
@@ -45,7 +45,7 @@ func (m *observed) keepOneWriter(w *work) {
 		if t.Kind != kindSetting || t.Name == standbyNames || t.Node == latest[0] {
 			return false
 		}
-		t.Why = "clients go on writing on " + latest[0] + " alone. Before they write here, advance the sequences"
+		t.Why = latest[0] + " stays the only writable node. Advance the sequences here before you let clients write to this node"
 		t.ByHand = "ALTER SYSTEM RESET " + t.Name + "; SELECT pg_reload_conf();"
 		w.Left = append(w.Left, t)
 		return true

@@ -154,17 +154,17 @@ func (s *settings) check(c *config.Config) (nodes []string, patterns []pattern, 
 	}
 	if s.origin != "" {
 		if _, ok := c.Node(s.origin); !ok {
-			return nil, nil, fmt.Errorf("--origin %s: the file has no such node, but %s", s.origin, strings.Join(c.Names(), ", "))
+			return nil, nil, fmt.Errorf("--origin %s: no such node; the configured nodes are %s", s.origin, strings.Join(c.Names(), ", "))
 		}
 		if !s.repair || len(s.between) > 0 || len(s.tables) > 0 || s.source != "" {
-			return nil, nil, errors.New("--origin goes with --repair, and with none of --between, --tables and --source: what the node wrote may be in any table, on any survivor")
+			return nil, nil, errors.New("--origin requires --repair, and cannot be used with --between, --tables or --source: the lost node's writes may be in any table, on any survivor")
 		}
 		nodes = slices.DeleteFunc(nodes, func(n string) bool { return n == s.origin })
 	}
 	slices.Sort(nodes)
 	for i, n := range nodes {
 		if _, ok := c.Node(n); !ok {
-			return nil, nil, fmt.Errorf("--between %s: the file has no such node, but %s", n, strings.Join(c.Names(), ", "))
+			return nil, nil, fmt.Errorf("--between %s: no such node; the configured nodes are %s", n, strings.Join(c.Names(), ", "))
 		}
 		if i > 0 && nodes[i-1] == n {
 			return nil, nil, fmt.Errorf("--between names %s twice", n)
@@ -179,19 +179,19 @@ func (s *settings) check(c *config.Config) (nodes []string, patterns []pattern, 
 	}
 	switch {
 	case len(nodes) < 2:
-		return nil, nil, errors.New("--between needs two nodes at least")
+		return nil, nil, errors.New("--between needs at least two nodes")
 	case s.dryRun && !s.repair:
-		return nil, nil, errors.New("--dry-run goes with --repair: a comparison alone writes nothing")
+		return nil, nil, errors.New("--dry-run requires --repair: a comparison alone writes nothing")
 	case !s.repair && (s.source != "" || s.conflicts != ""):
-		return nil, nil, errors.New("--source and --conflicts go with --repair: a comparison alone writes nothing")
+		return nil, nil, errors.New("--source and --conflicts require --repair: a comparison alone writes nothing")
 	case s.source != "" && s.conflicts != "":
-		return nil, nil, errors.New("--source settles every conflict: leave --conflicts out")
+		return nil, nil, errors.New("--conflicts cannot be used with --source, which already decides every conflict")
 	case s.source != "" && !slices.Contains(nodes, s.source):
-		return nil, nil, fmt.Errorf("--source %s is not compared: name one of %s", s.source, strings.Join(nodes, ", "))
+		return nil, nil, fmt.Errorf("--source %s is not among the compared nodes: name one of %s", s.source, strings.Join(nodes, ", "))
 	case s.conflicts != "" && s.conflicts != string(config.LastUpdateWins) && s.conflicts != string(config.StopAtConflict):
-		return nil, nil, fmt.Errorf("--conflicts %q: use %s or %s; between live nodes none is the remote one", s.conflicts, config.LastUpdateWins, config.StopAtConflict)
+		return nil, nil, fmt.Errorf("--conflicts %q: use %s or %s; the other policies apply only to the recovery of a lost node", s.conflicts, config.LastUpdateWins, config.StopAtConflict)
 	case s.MaxDifferences < 1 || s.Concurrency < 1 || s.BlockRows < 2:
-		return nil, nil, errors.New("--max-differences and --concurrency must be 1 at least, --block-rows 2")
+		return nil, nil, errors.New("--max-differences and --concurrency must be at least 1, and --block-rows at least 2")
 	case s.Pause < 0 || s.BlockTimeout < time.Millisecond || s.barrierTimeout <= 0:
 		return nil, nil, errors.New("--pause, --block-timeout and --barrier-timeout must be positive")
 	}
@@ -202,11 +202,11 @@ func (s *settings) checkPrefer(nodes []string) error {
 	switch {
 	case s.prefer == "":
 	case !s.repair:
-		return errors.New("--prefer goes with --repair: a comparison alone writes nothing")
+		return errors.New("--prefer requires --repair: a comparison alone writes nothing")
 	case s.source != "":
-		return errors.New("--source settles every row: leave --prefer out")
+		return errors.New("--prefer cannot be used with --source, which already decides every row")
 	case !slices.Contains(nodes, s.prefer):
-		return fmt.Errorf("--prefer %s is not compared: name one of %s", s.prefer, strings.Join(nodes, ", "))
+		return fmt.Errorf("--prefer %s is not among the compared nodes: name one of %s", s.prefer, strings.Join(nodes, ", "))
 	}
 	return nil
 }

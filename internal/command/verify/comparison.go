@@ -159,7 +159,7 @@ func (m *comparison) notes() []string {
 	for _, n := range m.group.Nodes {
 		for _, f := range n.Fences {
 			if slices.Contains(m.group.Names(), f.Origin) {
-				out = append(out, fmt.Sprintf("%s is fenced off from %s: what it has not sent yet counts as different", f.Origin, n.Name))
+				out = append(out, fmt.Sprintf("%s is fenced off from %s: changes that are not yet replicated between them are reported as differences", f.Origin, n.Name))
 			}
 		}
 		for _, g := range n.Gaps {
@@ -172,7 +172,7 @@ func (m *comparison) notes() []string {
 		}
 	}
 	if m.late != nil {
-		out = append(out, "rows may still change by what is on its way: "+m.late.Error())
+		out = append(out, "replication has not caught up, so rows may still change: "+m.late.Error())
 	}
 	return out
 }

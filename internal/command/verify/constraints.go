@@ -86,7 +86,7 @@ func (a audit) each(work func(node string, n *nodeAudit) error) {
 
 func (n *nodeAudit) note(err error) {
 	if postgres.Is(err, "42501") {
-		err = fmt.Errorf("%w; run what healer grants prints", err)
+		err = fmt.Errorf("%w; run the output of healer grants as a superuser", err)
 	}
 	if err != nil {
 		n.problems = append(n.problems, err.Error())
@@ -136,7 +136,7 @@ func (a audit) confirm(ctx context.Context) {
 	a.each(func(_ string, n *nodeAudit) error {
 		if late != nil && len(n.suspects) > 0 {
 			clear(n.suspects)
-			return fmt.Errorf("rows violate constraints, but what mends them may be on its way: %w", late)
+			return fmt.Errorf("rows violate constraints, but replication has not caught up and may still correct them: %w", late)
 		}
 		for c, suspects := range n.suspects {
 			rows, err := c.Still(ctx, n.conn, suspects)

@@ -89,7 +89,7 @@ func (d document) Loud() []string {
 		}
 		line := fmt.Sprintf("PARTIAL: %s of %s listed", number(listed), count(d.Differing+d.Unsettled, "difference is", "differences are"))
 		if more > 0 {
-			line += fmt.Sprintf("; %s not looked into: there may be more differences (--max-differences)", count(more, "differing block was", "differing blocks were"))
+			line += fmt.Sprintf("; %s not examined: there may be more differences (--max-differences)", count(more, "differing block was", "differing blocks were"))
 		}
 		out = append(out, line)
 	}
@@ -118,7 +118,7 @@ func (d document) withoutEvidence() (out []string) {
 	}
 	shared := sharedNumbers(d.Report)
 	if shared > 0 {
-		out = append(out, "SHARED SEQUENCE: different rows have got the same number, and --prefer does not replace them; "+conflict.Renumber)
+		out = append(out, "SHARED SEQUENCE: different rows were given the same sequence value, and --prefer does not replace them; "+conflict.Renumber)
 	}
 	if d.Undecided > shared {
 		out = append(out, "UNDECIDED: nothing shows which version is right of "+count(d.Undecided, "row", "rows")+

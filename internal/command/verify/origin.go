@@ -21,8 +21,8 @@ func (m *comparison) fencedOff(origin string) error {
 		if _, fenced := n.FenceOf(origin); !ok || !fenced || sub.Enabled || sub.Worker != topology.WorkerNone {
 			return &topology.Fault{
 				Class: topology.Transient, Code: "not_fenced", Node: n.Name,
-				Hint: "let an agent run: it fences the survivors off from a lost node; see healer status",
-				Err:  fmt.Errorf("%s is not fenced off from %s: what it has of it may change", n.Name, origin),
+				Hint: "start an agent, which disables the survivors' subscriptions to a lost node; see healer status",
+				Err:  fmt.Errorf("%s is not fenced off from %s, so it may still receive changes from that node", n.Name, origin),
 			}
 		}
 	}
@@ -103,7 +103,7 @@ func (c *carrier) compare(ctx context.Context, g *mesh.Group, scope rowsync.Scop
 // carried describes what was carried and what was not.
 func carried(p planner.Plan, report rowsync.Report, done bool) []string {
 	if len(p.Lanes) == 0 {
-		return []string{"no survivor lacks anything of " + p.Node + " that another has"}
+		return []string{"all survivors have received the same transactions from " + p.Node}
 	}
 	var laggards []string
 	for _, l := range p.Lanes {
@@ -112,14 +112,14 @@ func carried(p planner.Plan, report rowsync.Report, done bool) []string {
 	names := strings.Join(laggards, ", ")
 	ofOrigin, gone := report.LastBy(p.Node)
 	out := []string{
-		fmt.Sprintf("ROWS, NOT TRANSACTIONS: %s got from %s the rows as they are there, of the listed %d that %s wrote last and %d that it deleted; "+
-			"states in between, and the order and the bounds of its transactions, are lost", names, p.Source, ofOrigin, p.Node, gone),
+		fmt.Sprintf("ROWS, NOT TRANSACTIONS: %s received the current rows of %s; of those listed, %d were last written by %s and %d were deleted by it; "+
+			"intermediate row versions, and the order and boundaries of its transactions, are lost", names, p.Source, ofOrigin, p.Node, gone),
 	}
 	if n := report.Unstamped(p.Source); n > 0 {
-		out = append(out, fmt.Sprintf("of the listed rows %s has %d without a commit timestamp: who wrote them last there, and when, is not known any more", p.Source, n))
+		out = append(out, fmt.Sprintf("on %s, %d of the listed rows have no commit timestamp, so it is unknown which node last wrote them, and when", p.Source, n))
 	}
 	if !done {
-		return append(out, "their progress stays where it was")
+		return append(out, "their replication origins were not advanced")
 	}
-	return append(out, fmt.Sprintf("%s count as having all of %s up to %s", names, p.Node, p.Watermark))
+	return append(out, fmt.Sprintf("the replication origins on %s now count all transactions of %s up to %s as applied", names, p.Node, p.Watermark))
 }

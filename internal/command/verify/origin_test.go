@@ -111,7 +111,7 @@ func TestRowsOfALostNode(t *testing.T) {
 	}
 	code, doc, said := r.run("--repair", "--origin", "n1")
 	notes := strings.Join(doc.Notes, "\n")
-	if code != 0 || !strings.Contains(notes, "ROWS, NOT TRANSACTIONS: n3 got from n2") || !strings.Contains(notes, "and 9 that it deleted") {
+	if code != 0 || !strings.Contains(notes, "ROWS, NOT TRANSACTIONS: n3 received the current rows of n2") || !strings.Contains(notes, "and 9 were deleted by it") {
 		t.Fatalf("exit code %d\n%s\n%s", code, notes, said)
 	}
 	if r.Text("n2", accounts) != r.Text("n3", accounts) {
@@ -143,7 +143,7 @@ func TestRowsOfALostNode(t *testing.T) {
 		t.Errorf("exit code %d\n%s", code, said)
 	}
 	owed("70")
-	if _, doc, _ := r.run("--repair", "--origin", "n1"); !strings.Contains(strings.Join(doc.Notes, " "), "no survivor lacks anything of n1") {
+	if _, doc, _ := r.run("--repair", "--origin", "n1"); !strings.Contains(strings.Join(doc.Notes, " "), "all survivors have received the same transactions from n1") {
 		t.Errorf("again: %v", doc.Notes)
 	}
 
@@ -185,7 +185,7 @@ func TestRowsWithoutTimestampsAreNotRepaired(t *testing.T) {
 	track("on")
 	r.lose(obs)
 	code, doc, said := r.run("--repair", "--dry-run", "--origin", "n1")
-	if got := strings.Join(doc.Notes, "\n"); code != 1 || !strings.Contains(got, "n2 has 10 without a commit timestamp") || !strings.Contains(got, "NOT TO BE REPAIRED") {
+	if got := strings.Join(doc.Notes, "\n"); code != 1 || !strings.Contains(got, "on n2, 10 of the listed rows have no commit timestamp") || !strings.Contains(got, "NOT TO BE REPAIRED") {
 		t.Fatalf("dry run: exit code %d, %s\n%s", code, got, said)
 	}
 	before := r.Text("n2", accounts)

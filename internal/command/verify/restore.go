@@ -53,11 +53,11 @@ func (r *Restorer) prepare(ctx context.Context) (err error) {
 		case n.Reachable:
 			r.Nodes = append(r.Nodes, n.Name)
 		default:
-			return mesh.NodeUnreachable(n, "start it, or wait for its recovery: else it would never get the rows")
+			return mesh.NodeUnreachable(n, "start it, or wait for its recovery: otherwise it would never get the restored rows")
 		}
 	}
 	if len(r.Nodes) < 2 {
-		return &topology.Fault{Code: "node_fenced", Hint: "wait until another is taken back: healer status", Err: errors.New("fewer than two nodes take part")}
+		return &topology.Fault{Code: "node_fenced", Hint: "wait until another node has rejoined: healer status", Err: errors.New("cannot restore rows while fewer than two nodes are replicating")}
 	}
 	m.repair = m.Repairs.Begin(repairs.Purpose{Work: permit.Undo, Among: r.Nodes})
 	if err := m.observe(ctx, r.Nodes); err != nil {

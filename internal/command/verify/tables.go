@@ -114,7 +114,7 @@ func pick(all []rowsync.Spec, patterns []pattern, exists func(topology.TableName
 		}
 		fault := &topology.Fault{
 			Class: topology.Permanent, Code: "unknown_table", Err: fmt.Errorf("no table %s is replicated between the nodes", p.text),
-			Hint: "without --tables all that is replicated is compared",
+			Hint: "without --tables, all replicated tables are compared",
 		}
 		if !p.exact {
 			return nil, fault

@@ -90,7 +90,7 @@ func TestWords(t *testing.T) {
 	}
 	if diff := cmp.Diff([]string{
 		"BROKEN OFF: lost",
-		"PARTIAL: 2 of 1,205 differences are listed; 1 differing block was not looked into: there may be more differences (--max-differences)",
+		"PARTIAL: 2 of 1,205 differences are listed; 1 differing block was not examined: there may be more differences (--max-differences)",
 		"UNSETTLED: 1 row was written faster than it could be compared; run it again",
 		"NOT COMPARED: x.y: no",
 	}, d.Loud()); diff != "" {

@@ -112,9 +112,9 @@ func (v *view) read(ctx context.Context, conn *pgconn.PgConn, deadline time.Time
 	switch {
 	case !v.Populated:
 	case !v.Safe:
-		v.unread = "its owner could get Healer's rights through it, and is not in schema.trust"
+		v.unread = "its owner could get Healer's privileges through it, and is not in schema.trust"
 	case time.Now().After(deadline):
-		v.unread = "the time for materialized views was up"
+		v.unread = "the time limit for comparing materialized views was reached"
 	default:
 		got, err := db.Query(ctx, conn, fmt.Sprintf(viewRowsSQL, v.SQL, viewRows+1))
 		if err == nil {

@@ -89,7 +89,7 @@ func describers() map[events.Kind]func(json.RawMessage) string {
 			return "is the primary in place of " + p.Previous
 		}),
 		events.AgentRefused: as(func(a events.SecondAgent) string {
-			return fmt.Sprintf("a second agent at %s; the one at %s stays", a.Refused, a.Holder)
+			return fmt.Sprintf("a second agent with this name, at %s, was refused; the one at %s stays", a.Refused, a.Holder)
 		}),
 
 		events.LinkRelayed:  as(func(f topology.Flow) string { return f.Cause.Detail }),
@@ -101,7 +101,7 @@ func describers() map[events.Kind]func(json.RawMessage) string {
 		events.DivergenceFound: as(func(d events.Divergence) string { return d.Table + "(" + d.Key + ") is not the same on all nodes" }),
 		events.RepairSaved:     as(topology.Repair.Note),
 		events.RepairSuperseded: as(func(s events.Superseded) string {
-			return fmt.Sprintf("%d rows have lost a version: %s", s.Rows, s.Report)
+			return fmt.Sprintf("a version of %d rows was overwritten: %s", s.Rows, s.Report)
 		}),
 		events.SchemaSynced: as(func(s events.Synced) string {
 			return fmt.Sprintf("%d schema changes of %s made on %s, rows copied: %d", s.Changes, s.Node, strings.Join(s.Nodes, ", "), s.RowsRepaired)

@@ -33,7 +33,7 @@ func Read(path string) ([]byte, error) {
 		return nil, err
 	}
 	if info.Size() > maxBytes {
-		return nil, fmt.Errorf("%s has %d bytes: that is no file of secrets", path, info.Size())
+		return nil, fmt.Errorf("%s has %d bytes, which is too large for a file with a secret", path, info.Size())
 	}
 	raw, err := io.ReadAll(io.LimitReader(f, maxBytes))
 	if err != nil {
@@ -50,7 +50,7 @@ func ReadWord(path string) (string, error) {
 	}
 	word := strings.TrimSpace(string(text))
 	if word == "" || strings.ContainsAny(word, "\r\n") {
-		return "", fmt.Errorf("%s has not just one line with a secret", path)
+		return "", fmt.Errorf("%s must contain exactly one line, with the secret", path)
 	}
 	return word, nil
 }
@@ -64,7 +64,7 @@ func private(path string, info fs.FileInfo) error {
 		open &^= 0o040
 	}
 	if open != 0 {
-		return fmt.Errorf("%s has the mode %04o, so others than its owner can reach it: chmod 0600 %[1]s", path, info.Mode().Perm())
+		return fmt.Errorf("%s has mode %04o, which lets other users access it: chmod 0600 %[1]s", path, info.Mode().Perm())
 	}
 	return nil
 }

@@ -19,8 +19,8 @@ func TestReadWord(t *testing.T) {
 		"Windows' line":    {"hunter2\r\n", "hunter2", ""},
 		"with a mark":      {"\xef\xbb\xbfhunter2\r\n", "hunter2", ""},
 		"UTF-16":           {"\xff\xfeh\x00u\x00n\x00t\x00e\x00r\x002\x00", "", "UTF-16"},
-		"a mark alone":     {"\xef\xbb\xbf\r\n", "", "not just one line"},
-		"two lines":        {"hunter2\r\nhunter2", "", "not just one line"},
+		"a mark alone":     {"\xef\xbb\xbf\r\n", "", "exactly one line"},
+		"two lines":        {"hunter2\r\nhunter2", "", "exactly one line"},
 	} {
 		path := filepath.Join(t.TempDir(), "secret")
 		if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {

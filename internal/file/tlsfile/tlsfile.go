@@ -92,7 +92,7 @@ func stampOf(path string) stamp {
 func read(f Files) (content, error) {
 	var c content
 	if (f.Cert == "") != (f.Key == "") {
-		return c, errors.New("a certificate and its key belong together: one of the two is missing")
+		return c, errors.New("a certificate and its key must be given together, but one of the two is missing")
 	}
 	if f.Cert != "" {
 		chain, err := textfile.Read(f.Cert)

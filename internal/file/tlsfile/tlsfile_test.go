@@ -257,8 +257,8 @@ func TestOpenSaysWhatIsWrong(t *testing.T) {
 		files tlsfile.Files
 		want  string
 	}{
-		"no key":          {tlsfile.Files{Cert: cert}, "belong together"},
-		"no certificate":  {tlsfile.Files{Key: key}, "belong together"},
+		"no key":          {tlsfile.Files{Cert: cert}, "must be given together"},
+		"no certificate":  {tlsfile.Files{Key: key}, "must be given together"},
 		"no such file":    {tlsfile.Files{Cert: "/no/such/cert", Key: key}, "/no/such/cert"},
 		"no such key":     {tlsfile.Files{Cert: cert, Key: "/no/such/key"}, "/no/such/key"},
 		"another's key":   {tlsfile.Files{Cert: cert, Key: otherKey}, otherKey},

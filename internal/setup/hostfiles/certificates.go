@@ -50,7 +50,7 @@ func (m *maker) authority() error {
 		return err
 	}
 	if missing := m.put(file{m.CAKey, key}); missing && !m.NewCA {
-		return fault(fmt.Errorf("%s, the key of %s, is missing", m.CAKey, public), "run this command where the secrets were made; "+startOver)
+		return fault(fmt.Errorf("%s, the key of %s, is missing", m.CAKey, public), "run this command on the host where the secrets were created; "+startOver)
 	}
 	cert, err := m.share(config.CAName, func() ([]byte, error) {
 		t := m.template("Healer CA", caLife)

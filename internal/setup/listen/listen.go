@@ -92,15 +92,15 @@ func (h Host) Place(ctx context.Context, m Member, addr string, others []string)
 		return Place{Bind: at(m.Listen), Reached: at(reached)}, err
 	case err != nil:
 		return Place{}, &topology.Fault{
-			Class: topology.Permanent, Code: "own_name_unknown", Node: m.Name, Err: fmt.Errorf("where to listen for %s: %w", addr, err),
-			Hint: fmt.Sprintf("let this host know the name %s (getent hosts %[1]s), or add `listen: 0.0.0.0` to %s in the cluster's file", host, m.Name),
+			Class: topology.Permanent, Code: "own_name_unknown", Node: m.Name, Err: fmt.Errorf("cannot determine the address to listen on for %s: %w", addr, err),
+			Hint: fmt.Sprintf("make the name %s resolvable on this host (getent hosts %[1]s), or add `listen: 0.0.0.0` to %s in the configuration file", host, m.Name),
 		}
 	case !own.IsLoopback():
 		if err := h.Has(ctx, own); err != nil {
 			return Place{}, &topology.Fault{
-				Class: topology.Permanent, Code: "address_elsewhere", Node: m.Name, Err: fmt.Errorf("this host has no address %s, which %s is: %w", own, addr, err),
-				Hint: fmt.Sprintf("where others reach this host by it all the same (NAT, a container), add `listen: 0.0.0.0` to %s in the cluster's file; "+
-					"otherwise correct the address, or give --node the name that this host is for", m.Name),
+				Class: topology.Permanent, Code: "address_elsewhere", Node: m.Name, Err: fmt.Errorf("%s, the address for %s, does not belong to this host: %w", own, addr, err),
+				Hint: fmt.Sprintf("if other hosts reach this one at that address anyway (NAT, a container), add `listen: "+
+					"0.0.0.0` to %s in the configuration file; otherwise correct the address, or pass this host's node to --node", m.Name),
 			}
 		}
 		return Place{Bind: at(own), Reached: at(own)}, nil
@@ -177,13 +177,13 @@ func (h Host) reached(ctx context.Context, m Member, own netip.Addr, others []st
 		unknown = errors.Join(unknown, err)
 	}
 	if unknown == nil && !own.IsValid() {
-		unknown = errors.New("its own name is not known here, and all others are loopback addresses")
+		unknown = errors.New("this host cannot resolve its own name, and the other members have only loopback addresses")
 	}
 	if unknown != nil {
 		return own, &topology.Fault{
 			Class: topology.Transient, Code: "own_address_unknown", Node: m.Name,
-			Err: fmt.Errorf("it is unknown by which address others reach this host: %w", unknown),
-			Hint: fmt.Sprintf("start it again when the network and the names of the others are there, or add `listen: ADDRESS` to %s in the cluster's file",
+			Err: fmt.Errorf("cannot determine at which address the other agents reach this host: %w", unknown),
+			Hint: fmt.Sprintf("start the agent again when the network is up and the other members' names resolve, or add `listen: ADDRESS` to %s in the configuration file",
 				m.Name),
 		}
 	}

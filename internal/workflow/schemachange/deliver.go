@@ -30,7 +30,7 @@ func (r *Run) catchUp(ctx context.Context, _ string) (executor.Result, error) {
 	}
 	applied, err := r.deliver(ctx, false)
 	return executor.Result{
-		Evidence: fmt.Sprintf("%d transactions were applied in place of the subscriptions", applied), Figures: map[string]int64{executor.FigureTransactions: applied},
+		Evidence: fmt.Sprintf("Healer applied %d transactions on behalf of the subscriptions", applied), Figures: map[string]int64{executor.FigureTransactions: applied},
 	}, err
 }
 

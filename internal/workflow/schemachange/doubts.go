@@ -44,11 +44,11 @@ func InDoubt(q agreed.Question) *planner.Refusal {
 			if !has {
 				continue
 			}
-			why := fmt.Sprintf("a column of %s has changed its meaning, and some rows may have values of the old one", rows.Table)
+			why := fmt.Sprintf("a migration converted the values of a column of %s, but some rows may still have unconverted values", rows.Table)
 			if m.Column == 0 {
-				why = fmt.Sprintf("%s wrote rows of %s that a migration has not seen and could not convert", node, rows.Table)
+				why = fmt.Sprintf("%s wrote rows of %s concurrently with a migration, which could not convert them", node, rows.Table)
 			}
-			return &planner.Refusal{Reason: CodeUnconverted, Node: node, Why: why, Remedy: "agents are about to name these rows, and so does healer schema sync"}
+			return &planner.Refusal{Reason: CodeUnconverted, Node: node, Why: why, Remedy: "healer schema sync lists these rows; the agents will also report them shortly"}
 		}
 	}
 	return nil
@@ -169,7 +169,7 @@ func (r *Run) doubtsLeft(ctx context.Context) error {
 	if all == nil {
 		return nil
 	}
-	all.Hint = "check these rows, and correct on any node those that have a value of the old meaning or lack one; when the rest is right, run " + all.Hint
+	all.Hint = "check these rows, and correct any unconverted or missing value (on any node); when all are correct, run " + all.Hint
 	return all
 }
 
@@ -233,11 +233,11 @@ func (r *Run) unconverted(c *markedColumn, marks []mark.Schema, keys []keyset.Ke
 	case cast >= 0:
 		rows = "all rows, because " + marks[cast].Author + " was lost before its values were copied"
 	case unnamed:
-		rows = "the rows that other nodes have written during the deployment"
+		rows = "the rows that other nodes wrote during the migration"
 	}
 	return &topology.Fault{
 		Code: CodeUnconverted, Node: c.node,
-		Err:  fmt.Errorf("column %s of %s has changed its meaning while other nodes wrote the table, and may have values of the old one in %s", c.Name, c.table.Name, rows),
+		Err:  fmt.Errorf("a migration converted column %s of %s while other nodes were writing to the table; unconverted values may remain in %s", c.Name, c.table.Name, rows),
 		Hint: r.dismissHint(c.node, marks[0]),
 	}
 }

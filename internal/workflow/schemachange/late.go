@@ -174,7 +174,7 @@ func (r *Run) openLateWAL(ctx context.Context, subscriber string, sub topology.S
 		log, err := history.Open(r.Engine, r.Servers[sub.Provider], sub.Provider)(ctx, from)
 		switch {
 		case errors.Is(err, history.ErrNoSlot), errors.Is(err, history.ErrNoPublication):
-			r.nodes.Log.Warn("only what a link has yet to deliver shows whether a migration has missed rows", "node", sub.Provider, "error", err)
+			r.nodes.Log.Warn("cannot read the node's recent WAL: only changes that are not yet replicated are checked for rows that a migration missed", "node", sub.Provider, "error", err)
 		case err != nil || log.From <= progress:
 			return log.Stream, err
 		default:
@@ -295,7 +295,7 @@ func (r *Run) lost(node string, marks []mark.Schema) *topology.Fault {
 	}
 	return &topology.Fault{
 		Code: CodeUnconverted, Node: node, Hint: r.dismissHint(node, marks[0]),
-		Err: fmt.Errorf("%s wrote %s of %s that a migration on %s has not seen and could not convert, and they are saved as they were written, with the reason %s",
+		Err: fmt.Errorf("%s wrote %s in table %s concurrently with a migration on %s, which could not convert them; Healer has saved the rows as they were written (reason %s)",
 			node, rows, first.Table, marks[0].Author, reasonOldShape),
 	}
 }

@@ -151,8 +151,8 @@ func TestLateRowsThatNothingConvertsAreNamed(t *testing.T) {
 	}
 	for _, want := range []string{
 		"n2 wrote the rows with (id) = (2) of public.moved", "(id) = (9) of public.used", "(id) = (9) of public.rebuilt", "(id) = (3) of public.rekeyed",
-		"x of public.varied has changed its meaning while other nodes wrote the table, and may have values of the old one in the rows with (id) = (2)",
-		"x of public.twice has changed its meaning while other nodes wrote the table, and may have values of the old one in the rows with (id) = (9)",
+		"x of public.varied while other nodes were writing to the table; unconverted values may remain in the rows with (id) = (2)",
+		"x of public.twice while other nodes were writing to the table; unconverted values may remain in the rows with (id) = (9)",
 	} {
 		if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "unwritten") {
 			t.Errorf("want %q in: %v", want, err)

@@ -35,7 +35,7 @@ func (c change) create() string {
 // named checks that the plans end with these rows of a table in doubt, in the column x.
 func (l *lab) named(table, keys string) {
 	l.Helper()
-	l.fails("column x of public." + table + " has changed its meaning while other nodes wrote the table, and may have values of the old one in the rows with (id) = " + keys + " (check")
+	l.fails("column x of public." + table + " while other nodes were writing to the table; unconverted values may remain in the rows with (id) = " + keys + " (check")
 }
 
 // accept ends all reports of rows in doubt, as a person would.
@@ -209,7 +209,7 @@ func TestRowsInDoubtAreNamed(t *testing.T) {
 	l.Exec("n2", `UPDATE a SET v = 'early' WHERE id IN (1, 2)`)
 	l.killedAfter(planner.StepSchema)
 	l.Exec("n3", `UPDATE a SET v = 'between' WHERE id = 3`)
-	l.fails("column x of public.a has changed its meaning while other nodes wrote the table, and may have values of the old one in the rows with (id) = (1) (2) (3)")
+	l.fails("column x of public.a while other nodes were writing to the table; unconverted values may remain in the rows with (id) = (1) (2) (3)")
 	l.all(`SELECT id, x FROM a WHERE id < 6`, "(1,111)(2,222)(3,333)(4,115)(5,227)")
 	if saved := l.saved(); !strings.Contains(saved, "222") {
 		t.Errorf("the old values are not saved: %.2000s", saved)
@@ -343,7 +343,7 @@ func TestOldValueInAGap(t *testing.T) {
 	l.arrive("n3", "n2")
 	l.Exec("n1", `ALTER TABLE a ALTER x TYPE bigint USING x * 100`)
 	l.away = []string{"n3"}
-	l.fails("when all nodes have the last transactions of n3")
+	l.fails("until all nodes have applied the last transactions of n3")
 	l.Must(l.Mesh.Follow(t.Context(), "n1", "n3", true))
 	l.arrive("n3", "n1")
 	l.fails("in the rows with (id) = (1) (check")

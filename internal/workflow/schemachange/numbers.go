@@ -65,7 +65,7 @@ func (r *Run) reserve(ctx context.Context, origin string) (executor.Result, erro
 		return executor.Result{}, err
 	}
 	if r.Config.Writers == config.WritersPrimary {
-		return executor.Result{Evidence: "sequences stay as they are"}, nil
+		return executor.Result{Evidence: "the sequences need no change"}, nil
 	}
 	done := map[catalog.ID]bool{}
 	for _, l := range r.Work.Targets {

@@ -152,7 +152,7 @@ func refused(ctx context.Context, node, role string, conn *pgconn.PgConn, err er
 	}
 	if pg.Routine == "call_string_check_hook" && pg.Where == "" { // SET ROLE
 		return &topology.Fault{
-			Code: CodeRights, Node: node, Err: fmt.Errorf("Healer cannot run statements as %s, who owns the object: %w", role, err), //nolint:staticcheck // a name
+			Code: CodeRights, Node: node, Err: fmt.Errorf("Healer cannot run statements as %s, the owner of the object: %w", role, err), //nolint:staticcheck // a name
 			Hint: rightsRemedy(ctx, conn, node, role),
 		}
 	}
@@ -172,7 +172,7 @@ func rightsRemedy(ctx context.Context, conn *pgconn.PgConn, node, role string) s
 	if err != nil || len(got[1].Rows) > 0 {
 		return "make the change on " + node + " by hand: healer schema diff shows the statements"
 	}
-	return fmt.Sprintf("on %s, create that role if it is missing, and: GRANT %s TO <Healer's role> WITH SET TRUE; or make the change by hand", node, postgres.Ident(role))
+	return fmt.Sprintf("on %s, create that role if it is missing, and run: GRANT %s TO <Healer's role> WITH SET TRUE; or make the change by hand", node, postgres.Ident(role))
 }
 
 // statementOf extracts the statement from an error's CONTEXT.

@@ -118,7 +118,7 @@ func refusal(left []agreed.Left) *planner.Refusal {
 	const most, longest = 4, 300
 	var parts []string
 	for _, l := range left[:min(len(left), most)] {
-		part := fmt.Sprintf("%s of %s is not made on %s: %s", l.Change, l.Origin, l.Node, l.Problem)
+		part := fmt.Sprintf("%s, made on %s, was not applied on %s: %s", l.Change, l.Origin, l.Node, l.Problem)
 		if sql := strings.Join(strings.Fields(strings.Join(l.SQL, "; ")), " "); sql != "" {
 			part += fmt.Sprintf(" (%.*s)", longest, sql)
 		}
@@ -127,9 +127,9 @@ func refusal(left []agreed.Left) *planner.Refusal {
 	if len(left) > most {
 		parts = append(parts, fmt.Sprintf("and %d more", len(left)-most))
 	}
-	remedy := "healer schema diff shows the statements: make the nodes equal by hand"
+	remedy := "make the schemas equal by hand: healer schema diff shows the statements"
 	if slices.ContainsFunc(left, func(l agreed.Left) bool { return l.Stage != ddl.Manual }) {
-		remedy += "; if the drops are meant: healer schema sync --dry-run"
+		remedy += "; if the drops are intended: healer schema sync --dry-run"
 	}
 	return &planner.Refusal{Reason: CodeManual, Node: left[0].Node, Why: strings.Join(parts, "; "), Remedy: remedy}
 }

@@ -94,13 +94,13 @@ func TestNoNewCodeRunsAsHealer(t *testing.T) {
 	} {
 		l.Log(table)
 		l.asApp(`CREATE TABLE w ` + table + `; INSERT INTO w (id) VALUES (1)`)
-		l.fails("could give Healer's rights to the role app")
+		l.fails("could give Healer's privileges to role app")
 		l.asApp(`DROP TABLE w`)
 	}
 
 	l.Log("an index that is built concurrently")
 	l.asApp(`CREATE INDEX parsed ON t (v) WHERE '{1}'::checked[] IS NOT NULL`)
-	l.fails("could give Healer's rights to the role app")
+	l.fails("could give Healer's privileges to role app")
 	l.asApp(`DROP INDEX parsed`)
 	l.ranAsOwner()
 
@@ -129,9 +129,9 @@ func TestValuesAreWrittenAsTheOwner(t *testing.T) {
 
 	l.Log("code that the node has already is not parsed under SET ROLE, and is not replaced")
 	l.asApp(`CREATE INDEX parsed ON t (v) WHERE '{1}'::checked[] IS NOT NULL`)
-	l.fails("could give Healer's rights to the role app")
+	l.fails("could give Healer's privileges to role app")
 	l.asApp(`DROP INDEX parsed; CREATE FUNCTION callee() RETURNS int LANGUAGE sql AS 'SELECT 1'`)
-	l.fails("could give Healer's rights to the role app")
+	l.fails("could give Healer's privileges to role app")
 	l.ranAsOwner()
 }
 

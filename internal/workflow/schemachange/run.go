@@ -106,7 +106,7 @@ func (r *Run) lock(ctx context.Context) error {
 		err := r.locks.Take(ctx, r.nodes, node, func(conn *pgconn.PgConn) error {
 			got, err := db.Query(ctx, conn, `SELECT pg_try_advisory_lock(`+db.SchemaLock+`)`)
 			if err == nil && !db.IsTrue(got[0][0]) {
-				return topology.Faultf(topology.Conflict, "lock_held", "another run changes the schema of %s", node)
+				return topology.Faultf(topology.Conflict, "lock_held", "another Healer run is already changing the schema of %s", node)
 			}
 			return postgres.Wrap(node, err)
 		})
@@ -125,7 +125,7 @@ func (r *Run) checkOriginUnchanged(ctx context.Context) error {
 	if now, err := r.read(ctx, r.Work.Origin, r.Work.Schema); err != nil || !ddl.Changed(ddl.Side{Was: r.Work.Schema, Now: now}) {
 		return nil // no evidence of a change
 	}
-	return topology.Faultf(topology.Conflict, "schema_changed", "the schema of %s has changed again, and the next plan goes on from there", r.Work.Origin)
+	return topology.Faultf(topology.Conflict, "schema_changed", "the schema of %s changed again during this run; the next run continues from the new schema", r.Work.Origin)
 }
 
 // busyWithin is how long a read of a schema waits for the locks of a migration.
@@ -150,7 +150,7 @@ func Read(ctx context.Context, s *postgres.Server, local []string, earlier *cata
 		case !errors.Is(err, catalog.ErrBusy):
 			return nil, postgres.Wrap(s.Name(), err)
 		case time.Now().After(limit) || postgres.Pause(ctx, lockWait) != nil:
-			return nil, &topology.Fault{Class: topology.Transient, Code: postgres.CodeLocked, Node: s.Name(), Hint: "wait until that is committed", Err: err}
+			return nil, &topology.Fault{Class: topology.Transient, Code: postgres.CodeLocked, Node: s.Name(), Hint: "wait until that transaction has ended", Err: err}
 		}
 	}
 }
@@ -171,7 +171,7 @@ func (r *Run) remainingWork(ctx context.Context, node string) (agreed.TargetWork
 		return l, err
 	}
 	if now.Database != l.Target.Now.Database {
-		return l, topology.Faultf(topology.Conflict, "schema_changed", "%s is another database than the plan was made for", node)
+		return l, topology.Faultf(topology.Conflict, "schema_changed", "the database on %s has been replaced since the plan was made", node)
 	}
 	r.mu.Lock()
 	r.reached[node] = now

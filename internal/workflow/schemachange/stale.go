@@ -87,7 +87,7 @@ func (r *Run) trace(ctx context.Context, c *columnCopies) (_ *tracing, err error
 	if err := r.traceHistory(ctx, t); ctx.Err() != nil {
 		return nil, ctx.Err()
 	} else if err != nil {
-		r.nodes.Log.Warn("only the last write of each row shows whether it has a value of the old shape", "table", source.table.Name, "column", source.Name, "error", err)
+		r.nodes.Log.Warn("cannot read the recent WAL: only the last write of each row is checked for a value that the migration did not convert", "table", source.table.Name, "column", source.Name, "error", err)
 		clear(t.traces)
 	}
 	return t, r.eachVersion(ctx, source, c.since, func(all []*version) {
@@ -112,7 +112,7 @@ func (r *Run) traceTargets(ctx context.Context, c *columnCopies) map[string]trac
 		view.source, view.since = f, f.mark.XID
 		t := &tracing{columnCopies: &view, traces: traces{}, at: f.at}
 		if err := r.traceHistory(ctx, t); err != nil {
-			r.nodes.Log.Warn("cannot tell whether a node has passed on unconverted values", "node", f.node, "table", f.table.Name, "column", f.Name, "error", err)
+			r.nodes.Log.Warn("cannot tell whether the node has replicated values that a migration did not convert", "node", f.node, "table", f.table.Name, "column", f.Name, "error", err)
 			continue
 		}
 		maps.DeleteFunc(t.traces, func(_ string, row *trace) bool { return len(row.stale) == 0 && row.awaits == "" })

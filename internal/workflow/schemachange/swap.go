@@ -37,9 +37,9 @@ func (r *Run) refuseSwaps(ctx context.Context, node string, changes []ddl.Change
 		case filled:
 			return &topology.Fault{
 				Code: CodeManual, Node: node,
-				Err: fmt.Errorf("%s has put a new table with rows in the place of %s, and clients of %s would find it empty until these are copied", r.Work.Origin, name, node),
-				Hint: "keep clients that use the table away from the nodes that lack it, then: healer schema sync --dry-run; " +
-					"next time fill the new table in one deployment, and swap the names in another",
+				Err: fmt.Errorf("%s has replaced table %s with a new, filled table; on %s, clients would see it empty until its rows are copied", r.Work.Origin, name, node),
+				Hint: "keep clients of this table away from the nodes that do not have the new table, then run healer schema sync --dry-run; " +
+					"next time, fill the new table in one deployment and swap the names in another",
 			}
 		}
 	}

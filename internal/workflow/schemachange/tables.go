@@ -77,7 +77,7 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 	all := len(missed)
 	missed = slices.DeleteFunc(missed, r.awaitsDrop)
 	if err != nil || len(missed) == 0 {
-		return executor.Result{Evidence: "the new tables are received"}, err
+		return executor.Result{Evidence: "the subscriptions already include the new tables"}, err
 	}
 	// A table that Healer created started empty, so its rows were really written there: none is a restored or older version of
 	// another.
@@ -98,7 +98,7 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 		}
 	}
 	return executor.Result{
-		Evidence: fmt.Sprintf("%d new tables, %d rows brought over", len(tables), report.Repaired), Figures: map[string]int64{executor.FigureRepaired: report.Repaired},
+		Evidence: fmt.Sprintf("%d new tables, %d rows copied", len(tables), report.Repaired), Figures: map[string]int64{executor.FigureRepaired: report.Repaired},
 	}, err
 }
 
@@ -172,7 +172,7 @@ func (r *Run) publishOn(ctx context.Context, node string, publications, tables [
 			if err := postgres.Wrap(node, conn.Exec(ctx, sql).Close()); postgres.Is(err, "42501") {
 				return &topology.Fault{
 					Code: CodeRights, Node: node, Err: fmt.Errorf("a new table cannot be published: %w", err),
-					Hint: "as a superuser on " + node + ": " + sql + "; for good, give the publication to the owner of the tables",
+					Hint: "run this as a superuser on " + node + ": " + sql + "; to avoid it in future, make the owner of the tables the owner of the publication",
 				}
 			} else if err != nil {
 				return err

@@ -175,7 +175,7 @@ func TestCastsLoseNothing(t *testing.T) {
 	}
 
 	l.Log("rows of the old shape are named, also where the new type cannot read them")
-	l.fails("column price of public.a has changed its meaning while other nodes wrote the table, and may have values of the old one in the rows with (id) = (2) (3)")
+	l.fails("column price of public.a while other nodes were writing to the table; unconverted values may remain in the rows with (id) = (2) (3)")
 	l.all(`SELECT price, whole, flag FROM a WHERE id = 1`, "(1234,987654,t)")
 	l.all(`TABLE a`, "")
 }

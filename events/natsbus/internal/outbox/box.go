@@ -14,11 +14,11 @@ import (
 // The reasons why a message is refused.
 var (
 	// ErrFull says that the bounds of the outbox are reached.
-	ErrFull = errors.New("outbox is full")
+	ErrFull = errors.New("the event outbox is full")
 	// ErrClosed says that the outbox was closed.
-	ErrClosed = errors.New("outbox is closed")
+	ErrClosed = errors.New("the event outbox is closed")
 	// ErrLocked says that another process uses the directory.
-	ErrLocked = errors.New("outbox is in use by another process")
+	ErrLocked = errors.New("the event outbox is in use by another process")
 )
 
 // recentIDs is how many acknowledged ids are remembered.
@@ -265,7 +265,7 @@ func (b *Box) Ack(seq uint64) {
 	b.acked = seq
 	if err := b.discard(); err != nil {
 		// The messages are sent again by the next process; nothing is lost.
-		b.log.Warn("outbox cannot be cleaned up", "dir", b.dir, "error", err)
+		b.log.Warn("cannot clean up the event outbox", "dir", b.dir, "error", err)
 	}
 }
 

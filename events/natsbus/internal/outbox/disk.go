@@ -36,10 +36,10 @@ func (b *Box) replay(s *segment, data []byte) error {
 		f, err := decodeFrame(data[s.size:])
 		if err != nil {
 			lost := len(data) - int(s.size)
-			b.log.Warn("outbox file ends in an unreadable part, which is cut off",
+			b.log.Warn("a file of the event outbox has an unreadable end, which is truncated",
 				"file", s.path, "offset", s.size, "bytes", lost)
 			if err := s.file.Truncate(s.size); err != nil {
-				return fmt.Errorf("cut off outbox file %s: %w", s.path, err)
+				return fmt.Errorf("truncate outbox file %s: %w", s.path, err)
 			}
 			s.dirty = true
 			return nil
@@ -71,7 +71,7 @@ func (b *Box) forgetAcked() {
 		return
 	}
 	if err := b.discard(); err != nil {
-		b.log.Warn("outbox cannot be cleaned up", "dir", b.dir, "error", err)
+		b.log.Warn("cannot clean up the event outbox", "dir", b.dir, "error", err)
 	}
 }
 
@@ -80,7 +80,7 @@ func (b *Box) syncLoop() {
 	defer close(b.synced)
 	for range b.dirty {
 		if err := b.sync(); err != nil {
-			b.log.Error("outbox is not on the disk: events may be lost with the power", "dir", b.dir, "error", err)
+			b.log.Error("cannot flush the event outbox to disk: a power failure could lose events", "dir", b.dir, "error", err)
 		}
 	}
 }

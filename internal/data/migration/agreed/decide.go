@@ -183,9 +183,9 @@ func (l TargetWork) problems(confirmed bool) (out []ddl.Change) {
 	for _, c := range drops {
 		switch {
 		case made[subject(c)]:
-			c.Problem = "the table was dropped and made again, as by a restore"
+			c.Problem = "the table was dropped and created again, which looks like a restore"
 		case len(drops) > max(fewTables, tables/2):
-			c.Problem = "most tables were dropped"
+			c.Problem = "most tables were dropped at once, which may be an accident"
 		default:
 			continue
 		}

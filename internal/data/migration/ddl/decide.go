@@ -56,10 +56,10 @@ func (p *planner) decide(m *match) {
 	case m.have != nil && m.was != nil:
 		p.decideDropped(m)
 	case m.have != nil && m.had == nil && m.is(catalog.Column) && !m.have.Has(catalog.Inherited) && p.ofHave.match[m.have.Parent].action == remove:
-		p.ofHave.match[m.have.Parent].clash("it was dropped on one node and got a column on the other")
+		p.ofHave.match[m.have.Parent].clash("the table was dropped on one node, while a column was added to it on the other")
 	}
 	if m.is(catalog.Other) && (m.action != keep || m.moved || m.problem != "") && !m.conflict && (m.up == nil || m.up.action != remove) {
-		m.refuse("Healer does not carry objects of this kind")
+		m.refuse("Healer does not replicate objects of this kind")
 	}
 }
 
@@ -68,7 +68,7 @@ func (p *planner) decideMissing(m *match) {
 	switch {
 	case up != nil && up.have == nil && up.action != create:
 		if m.was == nil && (up.problem != "" || up.had != nil && m.is(catalog.Column, catalog.Table) && !m.want.Has(catalog.Inherited)) {
-			m.refuse("it belongs to " + up.want.String() + ", which the other node lacks")
+			m.refuse("it belongs to " + up.want.String() + ", which does not exist on the target node")
 		}
 	case m.was == nil, up != nil && up.action == create, m.had != nil && p.remade(m):
 		m.action = create
@@ -164,15 +164,15 @@ func (p *planner) decideDefinition(m *match) {
 	}
 	onBoth := m.was == nil || m.had == nil || (p.target.byName || m.had.Shape != m.have.Shape) && p.differs(m.had, m.have, p.ofHad, p.ofHave)
 	if onBoth && !(m.newOnBoth() && p.originLeads) {
-		m.clash("the two nodes have defined it differently")
+		m.clash("it has a different definition on each of the two nodes")
 		return
 	}
 	have, want := m.have.Facts[catalog.Signature], m.want.Facts[catalog.Signature]
 	switch {
 	case m.is(catalog.Table, catalog.Domain, catalog.Composite, catalog.Collation):
-		m.refuse("Healer cannot alter this definition in place")
+		m.refuse("Healer cannot apply this change with ALTER")
 	case m.is(catalog.Column) && m.want.Has(catalog.Variety) && m.want.Facts[catalog.Variety] != m.have.Facts[catalog.Variety]:
-		m.refuse("PostgreSQL cannot make an existing column a generated one")
+		m.refuse("PostgreSQL cannot turn an existing column into a generated column")
 	case m.is(catalog.Column, catalog.Sequence, catalog.Extension, catalog.Other),
 		m.is(catalog.View) && strings.HasPrefix(want, have), m.is(catalog.Function) && samePrint(want, have):
 		m.action = redefine
@@ -188,7 +188,7 @@ func (p *planner) decideName(m *match) {
 	switch {
 	case m.problem != "", same(m.have, m.want, p.ofHave, p.ofWant), m.was == nil, same(m.was, m.want, p.ofWas, p.ofWant):
 	case m.had != nil && !same(m.had, m.have, p.ofHad, p.ofHave):
-		m.clash("the two nodes have renamed it differently")
+		m.clash("it was given a different name on each of the two nodes")
 	default:
 		m.moved = true
 	}
@@ -211,7 +211,7 @@ func (p *planner) decideSettings(m *match) {
 		case m.newOnBoth() && p.originLeads && s != catalog.NotValid:
 			m.settings = append(m.settings, s)
 		case m.was == nil || m.had == nil || !sameSetting(s, m.had.Settings[s], have) && !sameSetting(s, m.was.Settings[s], have):
-			m.clash("the two nodes have set its " + string(s) + " differently")
+			m.clash("its " + string(s) + " was set to a different value on each of the two nodes")
 			return
 		case s == catalog.NotValid && want != "":
 			m.action = rebuild

@@ -63,7 +63,7 @@ func (p *planner) freeNames() (refused bool) {
 			case m.is(catalog.Index) && samePrint(m.want.Definition, h.have.Facts[catalog.IndexDefinition]):
 				m.action, m.waitsForOrigin = keep, true // the origin has yet to add the constraint
 			case m.problem == "":
-				m.clash(h.have.String() + " has that name on the other node")
+				m.clash("the name is already used by " + h.have.String() + " on the target node")
 				refused = true
 			}
 		}

@@ -38,13 +38,13 @@ func (p *planner) findEarlyDrops() (refused bool) {
 			})
 		case m.action == remove && holdsData(m.have):
 			if d := p.blockerOfDrop(m); d != nil {
-				m.clash(d.have.String() + " needs it on the other node")
+				m.clash(d.have.String() + " depends on it on the target node")
 				refused = true
 			}
 		}
 		found := map[*match]bool{}
 		if d := p.gather(roots, found); d != nil {
-			m.clash(d.have.String() + " needs it as it is on the other node")
+			m.clash(d.have.String() + " depends on its current definition on the target node")
 			refused = true
 		} else {
 			maps.Copy(p.early, found)
@@ -142,7 +142,7 @@ func (p *planner) checkNeeds() (refused bool) {
 			if m.is(catalog.Column) && m.up.action == create {
 				m = m.up
 			}
-			m.refuse("it needs " + n.want.String() + ", which the other node lacks")
+			m.refuse("it depends on " + n.want.String() + ", which does not exist on the target node")
 			refused = true
 			break
 		}

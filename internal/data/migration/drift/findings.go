@@ -49,7 +49,7 @@ func (r Report) Findings(node string) (out []topology.Finding) {
 	if len(differences) > 0 {
 		out = append(out, topology.Finding{
 			Code: CodeDiffers, Detail: "the schema differs: " + some(differences, "; "),
-			Remedy: "healer schema diff; list under schema.local what differs on purpose",
+			Remedy: "see healer schema diff; if a difference is intended, list the object under schema.local",
 		})
 	}
 	remedy := ""
@@ -91,9 +91,9 @@ func describe(d ddl.Difference, node string) string {
 	for i, a := range d.Aspects {
 		aspects[i] = string(a)
 	}
-	text := fmt.Sprintf("%s is not as on %s (%s)", d.Object, strings.Join(most, ", "), strings.Join(aspects, ", "))
+	text := fmt.Sprintf("%s differs from its definition on %s (%s)", d.Object, strings.Join(most, ", "), strings.Join(aspects, ", "))
 	if own, other := d.On[node].Facts[catalog.Type], d.On[most[0]].Facts[catalog.Type]; own != other {
-		text = fmt.Sprintf("%s is %s, but %s on %s", d.Object, own, other, strings.Join(most, ", "))
+		text = fmt.Sprintf("%s has type %s here, but %s on %s", d.Object, own, other, strings.Join(most, ", "))
 	}
 	return text
 }

@@ -110,7 +110,7 @@ func (w *Watcher) look(ctx context.Context, force bool) {
 	for i, n := range nodes {
 		if errs[i] != nil && errs[i].Error() != w.failures[n.Name] {
 			w.failures[n.Name] = errs[i].Error()
-			w.o.Log.Info("the schema is not read", "node", n.Name, "error", errs[i])
+			w.o.Log.Info("cannot read the schema", "node", n.Name, "error", errs[i])
 		}
 		states[n.Name] = w.trackers[n.Name].state
 	}

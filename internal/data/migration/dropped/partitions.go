@@ -56,7 +56,7 @@ func (p parents) check(ctx context.Context, conn *pgconn.PgConn, node string, lo
 		if len(got) > 0 {
 			return &topology.Fault{
 				Code: "schema_refused", Node: node, Hint: "detach or drop that partition on " + node,
-				Err: fmt.Errorf("table %s is not dropped: its partition %s would go with it, and would not be saved", table, got[0][0]),
+				Err: fmt.Errorf("table %s was not dropped: that would also drop its partition %s, whose rows would not be saved", table, got[0][0]),
 			}
 		}
 	}

@@ -203,8 +203,8 @@ func install(n topology.NodeState, s State) ([]call, error) {
 		return nil, nil
 	}
 	return nil, &topology.Fault{
-		Class: topology.Permanent, Code: CodeMissing, Node: n.Name, Hint: "as a superuser there, run the SQL that healer grants prints",
-		Err: fmt.Errorf("%s lacks the event triggers, and Healer's role may not install them", n.Name),
+		Class: topology.Permanent, Code: CodeMissing, Node: n.Name, Hint: "run the output of healer grants on " + n.Name + " as a superuser",
+		Err: fmt.Errorf("Healer's event triggers are not installed on %s, and Healer's role is not allowed to install them", n.Name),
 	}
 }
 

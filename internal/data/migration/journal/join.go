@@ -35,7 +35,7 @@ func MayAdd(ctx context.Context, n topology.NodeState, source *postgres.Server) 
 	if err != nil || !state.Settings.Record {
 		return err
 	}
-	fault.Err = fmt.Errorf("%s cannot apply the migrations that %s records: %w", n.Name, source.Name(), fault.Err)
+	fault.Err = fmt.Errorf("%s cannot apply the schema changes that the event triggers record on %s: %w", n.Name, source.Name(), fault.Err)
 	return fault
 }
 
@@ -57,7 +57,7 @@ func (m Mesh) Admit(ctx context.Context, node, source string, sets [][]string) e
 	}
 	own, model := named(node), named(source)
 	if own < 0 || model < 0 {
-		return fmt.Errorf("%s or %s does not take writes", node, source)
+		return fmt.Errorf("cannot set up the replication of schema changes: %s or %s does not accept writes", node, source)
 	}
 	m.Settings = states[model].Settings
 	// Put the node last: it may be a copy of a peer and have the same place, which the peer must keep.

@@ -101,13 +101,13 @@ func (f Failure) LacksObject() bool { return f.Code() == "3F000" || strings.HasP
 func (f Failure) Remedy(node string) string {
 	switch code := f.Code(); {
 	case strings.HasPrefix(code, "22"), strings.HasPrefix(code, "23"):
-		return "correct or delete the rows of " + node + " that the statement refuses"
+		return "correct or delete the rows on " + node + " that make the statement fail"
 	case code == "55P03", code == "40P01":
-		return "end the session that keeps a lock on " + node
+		return "end the session that holds the conflicting lock on " + node
 	case code == "42501":
-		return "create the author's role on " + node + ", with the same rights and members as on the other nodes"
+		return "create the role that ran the statement on " + node + ", with the same privileges and members as on the other nodes"
 	case code == "2BP01":
-		return "drop what depends on the object on " + node
+		return "drop the objects that depend on this object on " + node
 	}
-	return "give " + node + " what the statement needs, such as a role, an extension's files or a table"
+	return "create or install on " + node + " what the statement needs, such as a role, an extension or a table"
 }

@@ -19,7 +19,7 @@ func ForgetsOrigin(n topology.NodeState) *topology.Fault {
 		if n.Engine == "" && bug.since <= n.Version && n.Version < bug.fixed {
 			return &topology.Fault{
 				Class: topology.Permanent, Code: CodeForgetsOrigin, Node: n.Name,
-				Err:  fmt.Errorf("the apply workers of PostgreSQL %s duplicate rows after a trigger has caught an error", release(n.Version)),
+				Err:  fmt.Errorf("PostgreSQL %s has a bug: its apply workers can duplicate rows after a trigger has caught an error", release(n.Version)),
 				Hint: fmt.Sprintf("install PostgreSQL %s or a later minor release on %s, and restart the server", release(bug.fixed), n.Name),
 			}
 		}
@@ -38,7 +38,7 @@ func CannotApply(n topology.NodeState) *topology.Fault {
 	if major := n.Version / 10000; n.Engine == "" && major > newestMajor {
 		return &topology.Fault{
 			Class: topology.Permanent, Code: CodeUntested, Node: n.Name,
-			Err:  fmt.Errorf("the event triggers write to the system catalogs, and are not tested on PostgreSQL %d", major),
+			Err:  fmt.Errorf("Healer's event triggers write to the system catalogs, and have not been tested on PostgreSQL %d", major),
 			Hint: fmt.Sprintf("install a version of Healer that supports PostgreSQL %d", major),
 		}
 	}
