@@ -400,7 +400,7 @@ func unreachableScene() *scene {
 		status: s,
 		past:   []event{{ago: time.Minute, kind: events.NodeUnwatched, node: "n2", data: map[string]any{"reason": "its agent is gone, its server answers"}}},
 		want: map[string][]string{
-			"#verdict-title": {"No agent on n2"}, "#verdict-body": {"unwatched", "holds back"}, "#findings": {"agent_gone"}, "#mesh": {"its agent is gone", "no agent"},
+			"#verdict-title": {"No agent on n2"}, "#verdict-body": {"unwatched", "retains"}, "#findings": {"agent_gone"}, "#mesh": {"its agent is gone", "no agent"},
 			"#events": {"node.unwatched"}, "#slots": {"1.3 GiB"}, "#slots-summary": {"2 at risk"},
 		},
 	}

@@ -75,7 +75,7 @@ func TestPromotionKeepsSlotsAndNumbers(t *testing.T) {
 	c.CaughtUp()
 	c.Must(c.Mesh.Kill(ctx, "n1"))
 	c.answers("node promoted n1 on_role_change replica n1", 0, "")
-	c.answers("node promoted n1 --wait 100ms on_role_change master n1", 1, "accepts no writes")
+	c.answers("node promoted n1 --wait 100ms on_role_change master n1", 1, "does not accept writes")
 
 	c.Must(s.Slow(ctx, `SELECT pg_promote()`, nil))
 	c.comesTrue(s, `SELECT last_value = 1499 FROM public.ticket_id_seq`)

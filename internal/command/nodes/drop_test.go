@@ -100,7 +100,7 @@ func TestDropUnverified(t *testing.T) {
 	l.Must(l.Mesh.WaitCaughtUp(t.Context(), "n1", "n2"))
 	l.Exec("n3", `ALTER SUBSCRIPTION sub_n3_from_n1 SET (slot_name = NONE)`) // it must not catch up
 	l.lose()
-	l.fails("n3 lacks", "drop", "n1", "--yes")
+	l.fails("n3 is missing", "drop", "n1", "--yes")
 	if l.left("n2") == 0 {
 		t.Fatal("a refused drop has removed something")
 	}

@@ -129,7 +129,7 @@ func TestByHand(t *testing.T) {
 	l.Must(l.Mesh.WaitCaughtUp(ctx))
 
 	// All nodes are equal.
-	l.healer(0, "recovery plan --failed n1", "n1 answers", "survivors: n2, n3", "1. fence n2")
+	l.healer(0, "recovery plan --failed n1", "n1 is up", "survivors: n2, n3", "1. fence n2")
 	l.healer(2, "recovery plan --failed n1 --detailed-exitcode")
 	l.healer(0, "recovery watermark --failed n1", "may still grow", "n2    ", "n3    ")
 
@@ -199,7 +199,7 @@ func TestByHand(t *testing.T) {
 		WHERE get_byte(data, 0) = ascii('I')`); got != "n2 itself" {
 		t.Errorf("behind the clone is %q", got)
 	}
-	l.healer(1, advance+" --to-time "+time.Now().Add(time.Hour).UTC().Format(time.RFC3339), "no transaction behind slot", "name an earlier time")
+	l.healer(1, advance+" --to-time "+time.Now().Add(time.Hour).UTC().Format(time.RFC3339), "has no transaction with a commit timestamp", "name an earlier time")
 	l.healer(0, advance+" --to-lsn "+l.Text("n2", "SELECT pg_current_wal_flush_lsn()::text"), "moved from")
 	l.healer(0, "slots drop --node n2 --slot "+clone, "dropped")
 	l.healer(1, "slots drop --node n2 --slot "+clone, "there is no logical slot")
