@@ -95,12 +95,12 @@ func TestAssess(t *testing.T) {
 		"back, and not compared yet": {
 			func(s *api.Status) { s.Nodes[1].Uncompared = []string{"n1"} },
 			api.Degraded,
-			[]string{"n2: was away while transactions of n1 were recovered, and is still to be compared"},
+			[]string{"n2: was away while transactions of n1 were recovered; its rows have yet to be compared with the other nodes"},
 		},
 		"taken back with its gap open, comparison pending": {
 			func(s *api.Status) { s.Nodes[1].Uncompared = []string{"n1", "n2"} },
 			api.Degraded,
-			[]string{"n2: was away while transactions of n1 were recovered, and may have rows that other nodes have since changed or deleted, and is still to be compared"},
+			[]string{"n2: was away while transactions of n1 were recovered, and may have rows that other nodes have since changed or deleted; its rows have yet to be compared with the other nodes"},
 		},
 		"no subscription": {
 			func(s *api.Status) {
@@ -165,7 +165,7 @@ func TestAssess(t *testing.T) {
 				"there is no majority (no_majority): the agents of n2, n3 are down or out of reach, which leaves 1 of 3 members; start them",
 				"n2: its agent is down or unreachable", "n3: its agent is down or unreachable",
 				"n1: its agent has no contact with any other agent, although the servers of n2 and n3 answer, so no node failure can be detected. Start the agents, and allow TCP and UDP to their gossip addresses " +
-					"(n2 at db2:7941: connection refused; n3 at db3:7941: it answers, but does not get this one's gossip)",
+					"(n2 at db2:7941: connection refused; n3 at db3:7941: it is reachable, but does not receive this agent's gossip)",
 			},
 		},
 		"an agent that hears one other": {

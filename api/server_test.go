@@ -134,7 +134,7 @@ func TestProbes(t *testing.T) {
 		{"live before anything is known", "/livez", early, 200, "ok\n"},
 		{
 			"not ready before the first observation", "/readyz", early, 503,
-			"[-] observed failed: the mesh has not been observed yet\n[-] node failed: n1 has not been read\n",
+			"[-] observed failed: the mesh has not been observed yet\n[-] node failed: the agent has not yet been able to query the server of n1\n",
 		},
 		{"not ready without the own node", "/readyz", own, 503, "[+] observed ok\n[-] node failed: connection refused\n"},
 		{"live without the own node", "/livez", own, 200, "ok\n"},

@@ -172,7 +172,7 @@ func TestLoadMissingFile(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "absent.yaml")
 	_, err := config.Load(path, nil)
-	want := path + ": cannot be read: no such file or directory\n      fix: name the cluster's file with --config"
+	want := path + ": cannot be read: no such file or directory\n      fix: name the configuration file with --config"
 	if err == nil || err.Error() != want {
 		t.Errorf("got %v\nwant %s", err, want)
 	}

@@ -217,7 +217,7 @@ func TestMistakes(t *testing.T) {
 		{base + "nodes: 9\n", "nodes 9: use 3 to 5"},
 		{base + "engine: slony\n", `engine "slony": use one of native, spock`},
 		{base + "engine: spock\npg: 18\n", "pg [18]: leave it out: a mesh of Spock"},
-		{strings.Replace(base, "server_kill", "disable_on_error", 1) + "engine: spock\n", "schedule[0].fault disable_on_error: this fault cannot be made here: Spock has no"},
+		{strings.Replace(base, "server_kill", "disable_on_error", 1) + "engine: spock\n", "schedule[0].fault disable_on_error: this fault cannot be injected here: Spock has no"},
 		{base + "pg: 15\n", "pg 15: use 16, 17 or 18"},
 		{base + "pg: mix\n", `line 4: pg: "mix": use 16, 17 or 18, a list with one for each node, or mixed`},
 		{base + "pg: [16, mixed, 18]\n", `line 4: pg: "mixed": use 16`},

@@ -76,7 +76,7 @@ func TestUninstall(t *testing.T) {
 	c.Exec("n2", `SELECT pg_create_logical_replication_slot('of_somebody', 'pgoutput')`)
 	c.Exec("n2", `CREATE PUBLICATION healers_own_idea FOR TABLE account`)
 	c.Exec("n3", `SELECT pg_replication_origin_create('of_somebody')`)
-	c.uninstallFails("agents run: n1, n2, n3")
+	c.uninstallFails("agents are still running: n1, n2, n3")
 
 	c.lag(20)
 	if err := c.Mesh.Kill(t.Context(), "n1"); err != nil {

@@ -54,7 +54,7 @@ func runHTML(r api.Run) g.Node {
 	if r.Source != "" {
 		told += fmt.Sprintf(" Source %s, survivors %s, watermark %s.", r.Source, strings.Join(r.Survivors, ", "), r.Watermark)
 	}
-	told += fmt.Sprintf(" %d transactions carried, %d conflicts, %d rows repaired.", r.Transactions, r.Conflicts, r.Repaired)
+	told += fmt.Sprintf(" %d transactions replayed, %d conflicts, %d rows repaired.", r.Transactions, r.Conflicts, r.Repaired)
 	only := r.UnsentText(r.Node)
 	return g.Group{
 		h.H2(h.ID(r.Run), g.Text(r.Kind+" of "+r.Node+": "), h.Span(h.Class(class(r.State)), g.Text(r.State))),

@@ -55,12 +55,12 @@ func (a App) recoveryTable(cmd *cobra.Command, j journals, most int) error {
 
 func (p *page) run(r api.Run, most int) {
 	p.line(cell{r.Kind + " " + r.ID, title}, cell{r.State, recoveryTone(r.State)})
-	p.line(cell{fmt.Sprintf("of %s (life %s), run %s by the agent of %s, %s, %s",
+	p.line(cell{fmt.Sprintf("of %s (incarnation %s), run %s by the agent of %s, %s, %s",
 		r.Node, r.Incarnation, r.Run, r.Agent, when(r.Started), took(r.Duration)), faint})
 	if r.Source != "" {
 		p.line(cell{text: fmt.Sprintf("source %s, survivors %s, watermark %s", r.Source, strings.Join(r.Survivors, ", "), r.Watermark)})
 	}
-	p.line(cell{text: fmt.Sprintf("%d transactions carried, %d conflicts, %d rows repaired", r.Transactions, r.Conflicts, r.Repaired)})
+	p.line(cell{text: fmt.Sprintf("%d transactions replayed, %d conflicts, %d rows repaired", r.Transactions, r.Conflicts, r.Repaired)})
 	if only := r.UnsentText(r.Node); only != "" {
 		p.line(cell{text: only})
 	}

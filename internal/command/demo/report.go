@@ -85,9 +85,9 @@ func (r Report) lines() []string {
 	}
 	lines := []string{
 		fmt.Sprintf("detected %s after the kill, verified after %s", seconds(r.DetectedAfterMS), seconds(r.VerifiedAfterMS)),
-		fmt.Sprintf("%d transactions carried from %s to %s, %d rows repaired", r.TransactionsRecovered, orNone(r.Source), r.lagging(), r.RowsRepaired),
+		fmt.Sprintf("%d transactions replayed from %s to %s, %d rows repaired", r.TransactionsRecovered, orNone(r.Source), r.lagging(), r.RowsRepaired),
 		fmt.Sprintf("survivors wrote on: %s; longest pause of a writer %d ms", counts(r.WritesDuringRecovery), r.LongestPauseMS),
-		fmt.Sprintf("%s was taken back %s after its start", r.FailedNode, seconds(r.RejoinedAfterMS)),
+		fmt.Sprintf("%s rejoined %s after its start", r.FailedNode, seconds(r.RejoinedAfterMS)),
 	}
 	if r.Commits != nil {
 		lines = append(lines, r.Commits.String())

@@ -107,7 +107,7 @@ func (r *run) awaitVerified(ctx context.Context) (string, error) {
 		r.report.Laggards = v.Laggards
 	}
 	r.measureWrites()
-	return fmt.Sprintf("%d transactions carried, %d rows repaired, verified %s after the kill",
+	return fmt.Sprintf("%d transactions replayed, %d rows repaired, verified %s after the kill",
 		v.TransactionsRecovered, v.RowsRepaired, seconds(r.report.VerifiedAfterMS)), nil
 }
 
@@ -147,7 +147,7 @@ func (r *run) awaitRejoined(ctx context.Context) (string, error) {
 	}
 	r.report.Rejoined = true
 	r.report.RejoinedAfterMS = milliseconds(s.at.Sub(r.killed))
-	return fmt.Sprintf("%s was taken back after %s", r.opts.Kill, seconds(r.report.RejoinedAfterMS)), nil
+	return fmt.Sprintf("%s rejoined after %s", r.opts.Kill, seconds(r.report.RejoinedAfterMS)), nil
 }
 
 func (r *run) settle(ctx context.Context) (string, error) {

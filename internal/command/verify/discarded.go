@@ -34,7 +34,7 @@ func (m *comparison) repairAll(ctx context.Context, tables []rowsync.Spec, o row
 		err = subtables.Resolve(ctx, m.Engine, found)
 	}
 	if err != nil {
-		report.Notes = append(report.Notes, "cannot clear the report of the transactions that Spock discarded: "+err.Error())
+		report.Notes = append(report.Notes, "the transactions that Spock discarded could not be marked as resolved, so they are still reported: "+err.Error())
 	}
 	return report, nil
 }

@@ -47,9 +47,9 @@ func describers() map[events.Kind]func(json.RawMessage) string {
 			}
 			estimate := ""
 			if !p.Final {
-				estimate = " (an estimate until all are fenced)"
+				estimate = " (an estimate until all survivors are fenced)"
 			}
-			return fmt.Sprintf("%s, %d steps, carry %s up to %s%s", p.Plan, len(p.Steps), strings.Join(lanes, ", "), p.Watermark, estimate)
+			return fmt.Sprintf("%s, %d steps, replay %s up to %s%s", p.Plan, len(p.Steps), strings.Join(lanes, ", "), p.Watermark, estimate)
 		}),
 		events.RecoveryRefused: as(func(r events.Refused) string { return r.Reason + ": " + r.Why }),
 		events.RecoveryStarted: as(func(s events.Started) string { return s.Plan }),
@@ -147,7 +147,7 @@ func healedWords(v events.Verified) string {
 	if v.Conflicts != nil {
 		met = fmt.Sprintf(" %d conflicts,", v.Conflicts.Total)
 	}
-	text := fmt.Sprintf("%d transactions carried,%s %d rows compared, %d repaired, in %s",
+	text := fmt.Sprintf("%d transactions replayed,%s %d rows compared, %d repaired, in %s",
 		v.TransactionsRecovered, met, v.RowsCompared, v.RowsRepaired, ms(v.DurationMS))
 	if only := v.UnsentText(v.Node); only != "" {
 		text += "; " + only
