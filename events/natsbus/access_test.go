@@ -303,7 +303,7 @@ func TestAccessIsChecked(t *testing.T) {
 		"an open file":            {Access{TokenFile: open}, "chmod 0600"},
 		"an empty file":           {Access{TokenFile: secretIn(t, "\n")}, "exactly one line"},
 		"two lines":               {Access{User: "u", PasswordFile: secretIn(t, "hunter2\nhunter2\n")}, "exactly one line"},
-		"NKey seed":                 {Access{NKeyFile: secretIn(t, "hunter2")}, "NKey seed"},
+		"NKey seed":               {Access{NKeyFile: secretIn(t, "hunter2")}, "NKey seed"},
 		"no credentials":          {Access{CredsFile: secretIn(t, "hunter2")}, "NKey seed"},
 		"no CA":                   {Access{CAFile: secretIn(t, "hunter2")}, "no certificate"},
 		"a certificate as key":    {Access{CAFile: ca, CertFile: cert, KeyFile: cert}, "private key"},
