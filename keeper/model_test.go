@@ -349,6 +349,6 @@ func ExampleDecide() {
 		fmt.Println(a.Kind, a.To, a.Why)
 	}
 	// Output:
-	// hold 0/0 n3 has n1 only up to 0/40 of 0/90
+	// hold 0/0 n3 has applied the transactions of n1 only up to 0/40, and this node up to 0/90
 	// advance 0/100
 }

@@ -39,8 +39,8 @@ func Failure(node string, err error) topology.Finding {
 func missed(node string, primary reading) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "roles_differ", Node: node, Err: errors.New("this node has role changes from an earlier primary that the current primary has missed"),
-		Hint: fmt.Sprintf(`repeat those changes on %s; then run on %s as a superuser: BEGIN READ WRITE; SELECT healer_ddl.follow_roles(healer_ddl.followed() || '{"term": `+
-			`%d, "serial": 0}'); COMMIT`,
+		Hint: fmt.Sprintf("repeat those changes on %s; then run on %s as a superuser: "+
+			`BEGIN READ WRITE; SELECT healer_ddl.follow_roles(healer_ddl.followed() || '{"term": %d, "serial": 0}'); COMMIT`,
 			primary.Primary, node, primary.Term),
 	}
 }

@@ -56,9 +56,9 @@ func (c *Change) truncate(r Rule) *Statement {
 		return &Statement{sql: "LOCK TABLE " + table + " IN ACCESS EXCLUSIVE MODE"}
 	case truncateGuard:
 		// A cast that cannot succeed fails the statement.
-		return &Statement{stamped: true, sql: "SELECT (CASE WHEN n = 0 THEN 'true' ELSE 'cannot replay a TRUNCATE: ' || n || ' rows are newer than it, " +
-			"and the table has no replica identity by which to delete only the older rows' END)::boolean FROM (SELECT count(*) AS n FROM " + table + " AS t WHERE NOT " +
-			r.later(1) + ") AS newer"}
+		return &Statement{stamped: true, sql: "SELECT (CASE WHEN n = 0 THEN 'true' ELSE 'cannot replay a TRUNCATE: ' || n || " +
+			"' rows are newer than it, and the table has no replica identity by which to delete only the older rows' END)::boolean " +
+			"FROM (SELECT count(*) AS n FROM " + table + " AS t WHERE NOT " + r.later(1) + ") AS newer"}
 	case truncateAll:
 		return &Statement{sql: "TRUNCATE " + table}
 	case truncateRestart:

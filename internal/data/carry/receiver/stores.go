@@ -66,8 +66,10 @@ func (s *Stores) room() error {
 // explain gives a remedy to an error of the agent's disk.
 func (s *Stores) explain(err error) error {
 	if _, ofFile := errors.AsType[*os.PathError](err); ofFile {
-		return &topology.Fault{Class: topology.Permanent, Code: "store_failed", Err: err, Hint: "check that " + s.Dir + " has free space, " +
-			"and that the agent can read and write it"}
+		return &topology.Fault{
+			Class: topology.Permanent, Code: "store_failed", Err: err,
+			Hint: "check that " + s.Dir + " has free space, and that the agent can read and write it",
+		}
 	}
 	return err
 }

@@ -26,8 +26,8 @@ func (r Request) changing() *topology.Fault {
 	seen := map[string]first{}
 	for _, s := range r.Shapes {
 		if slices.ContainsFunc(s.Awaits, func(node string) bool { return slices.Contains(r.Among, node) }) {
-			return r.changes(s.Node, "wait until the migration has finished, or run healer schema sync", "a migration has not finished synchronizing the values of a column on "+
-				s.Node)
+			return r.changes(s.Node, "wait until the migration has finished, or run healer schema sync",
+				"a migration has not finished synchronizing the values of a column on "+s.Node)
 		}
 		for _, c := range s.Columns {
 			if other, has := seen[c.Name]; !has {
