@@ -56,7 +56,7 @@ func (e *Engine) SchemaCause(ctx context.Context, node, provider string) (topolo
 		// Without this, the worker would continue and silently skip the table's rows.
 		sql = append(sql, "ALTER SUBSCRIPTION "+postgres.Ident(l.sub.Name)+" REFRESH PUBLICATION WITH (copy_data = false)")
 	}
-	remedy := "finish the migration on " + node + " or, if nothing was renamed, run there: " + strings.Join(sql, "; ")
+	remedy := "finish the migration on that node or, if nothing was renamed, run on " + node + ": " + strings.Join(sql, "; ")
 	if !known {
 		remedy = "finish the migration on " + node + " yourself: the catalogs of " + provider + " do not show which value the new column got in existing rows"
 	}
