@@ -15,7 +15,7 @@ func TestAnotherGossipKeyIsNamed(t *testing.T) {
 		t.Errorf("all agents are heard: %s, %q", state, reasons)
 	}
 	s.Gossip.Missing = []api.MissingAgent{{Name: "n2"}}
-	const want = "gossip arrives from 10.0.0.2, but is not encrypted with the same key: give all hosts the same file of gossip.keys"
+	const want = "gossip arrives from 10.0.0.2, but is not encrypted with the same key: install the same gossip.keys file on all hosts"
 	if _, reasons := api.Assess(s); !slices.Contains(reasons, want) {
 		t.Errorf("one is missing: %q", reasons)
 	}

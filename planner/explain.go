@@ -41,8 +41,8 @@ func Explain(p Plan) string {
 		fmt.Fprintf(&b, "not answering, will be healed later: %s", strings.Join(p.Absent, ", "))
 	}
 	if len(p.Unsettled) > 0 {
-		fmt.Fprintf(&b, "also failed, but its subscribers are not stopped yet: %s; if it turns out to be up, its deletions may still arrive, "+
-			"so this recovery stays open and the rows are compared once more",
+		fmt.Fprintf(&b, "also failed, and the subscriptions to it are still enabled: %s; if it turns out to be up, "+
+			"its deletions may still arrive, so this recovery stays open and the rows are compared once more",
 			strings.Join(p.Unsettled, ", "))
 	}
 	if text := p.UnsentText(p.Node); text != "" {

@@ -62,7 +62,7 @@ func (p Plan) whyLeftOut(n topology.NodeState, obs topology.Observation) (reason
 		return LinkMissing, fmt.Sprintf("%s does not subscribe to %s, so it may be missing transactions from %s that other nodes have",
 			n.Name, p.Node, p.Node), p.repairRemedy(n.Name, obs)
 	}
-	return Unaccounted, "the plan does not cover " + n.Name, "run healer verify to compare the tables of the remaining nodes"
+	return Unaccounted, "the plan does not cover " + n.Name, "healer verify compares the tables of the remaining nodes"
 }
 
 // isStandbyOfSurvivor reports whether the node is a physical standby of a survivor, and so gets whatever that survivor has.
@@ -76,7 +76,7 @@ func (p Plan) isStandbyOfSurvivor(standby topology.NodeState, obs topology.Obser
 // names as the source a survivor that subscribes to the node, and so has the node's own rows too.
 func (p Plan) repairRemedy(node string, obs topology.Observation) string {
 	if len(p.Survivors) == 0 {
-		return "run healer verify to compare the tables of the remaining nodes"
+		return "healer verify compares the tables of the remaining nodes"
 	}
 	all := append(slices.Clone(p.Survivors), node)
 	slices.Sort(all)

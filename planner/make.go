@@ -27,7 +27,7 @@ func Make(t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	}
 	maker, ok := makers[t.Kind]
 	if !ok {
-		return p, refuse(KindUnknown, t.Node, "use one of these kinds",
+		return p, refuse(KindUnknown, t.Node, "ask for one of those kinds",
 			"unknown kind of plan %q: expected recovery, rejoin, readmit, rebuild, add or drop", t.Kind)
 	}
 	if _, ok := obs.Node(t.Node); !ok {
@@ -71,7 +71,7 @@ func (t Trigger) checkNeverSeen(obs topology.Observation, pol Policy) *Refusal {
 	return refuse(NeverSeen, t.Node,
 		"start "+t.Node+", and replication resumes by itself; or, if it is gone permanently: healer recovery run --failed "+
 			t.Node+", then: healer node drop "+t.Node+" --dry-run",
-		"%s has been down since before any agent started, so Healer could not verify its identity when it returns; "+
+		"%s has been down since before any agent started, so Healer would be unable to verify its identity when it returns; "+
 			"no recovery starts automatically, and the subscriptions to it stay enabled",
 		t.Node).wait(true)
 }

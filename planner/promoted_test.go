@@ -32,8 +32,8 @@ func TestPromotions(t *testing.T) {
 		"a new one, fenced": {func(s *scene) { s.was, s.n2.Fences = planner.Settled{}, fences }, due},
 		"another's node":    {func(s *scene) { s.Self = "n2" }, none},
 		"its agent is gone": {func(s *scene) { s.Self, s.Agents = "n2", []string{"n3", "n2"} }, due},
-		"advising":          {func(s *scene) { s.Orders.Policy.Mode = planner.ModeAdvise }, "[{n1 the mode is not auto}]"},
-		"paused":            {func(s *scene) { s.Orders.Paused = []string{""} }, "[{n1 healing is paused}]"},
+		"advising":          {func(s *scene) { s.Orders.Policy.Mode = planner.ModeAdvise }, "[{n1 `mode` is not set to auto}]"},
+		"paused":            {func(s *scene) { s.Orders.Paused = []string{""} }, "[{n1 Healer is paused}]"},
 		"in maintenance":    {func(s *scene) { s.Orders.Policy.Maintenance = []string{"n1"} }, "[{n1 it is under maintenance}]"},
 		"restored": {func(s *scene) {
 			s.n1.Identity.Timeline, s.n2.Bars = 1, []topology.Bar{{Node: "n1", Reason: string(planner.BehindWatermark)}}

@@ -83,7 +83,7 @@ func makeRecovery(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan
 // moves only after all rows are copied.
 func uncompared(p Plan, markOnly []survivor) (out []Uncompared) {
 	for _, s := range markOnly {
-		u := Uncompared{Node: s.Name, Remedy: "run healer verify to compare the tables of the remaining nodes; " +
+		u := Uncompared{Node: s.Name, Remedy: "healer verify compares the tables of the remaining nodes; " +
 			"healer verify --repair --dry-run shows the changes that would make them equal"}
 		switch {
 		case s.sub.Progress <= s.mark.From:

@@ -43,10 +43,10 @@ func TestUnsent(t *testing.T) {
 		"nor what one has that cannot be read":     {nodes: []topology.NodeState{reader("n2", 0x40), silent}, memory: known, bytes: 0xC0},
 		"nor a standby":                            {nodes: []topology.NodeState{reader("n2", 0x40), standby}, memory: known, bytes: 0xC0},
 		"never negative":                           {nodes: []topology.NodeState{reader("n2", 0x110)}, memory: known},
-		"the end was never reported":               {nodes: []topology.NodeState{reader("n2", 0x40)}, why: "how far n1 had written"},
-		"nobody has received anything":             {nodes: []topology.NodeState{reader("n2", 0)}, memory: known, why: "received anything of n1"},
-		"nobody reads from it":                     {nodes: []topology.NodeState{{Name: "n2", Reachable: true}}, memory: known, why: "received anything of n1"},
-		"the end is that of another server's log":  {nodes: []topology.NodeState{reader("n2", 0x40)}, memory: another, why: "another server (system identifier 8)"},
+		"the end was never reported":               {nodes: []topology.NodeState{reader("n2", 0x40)}, why: "the last WAL position of n1"},
+		"nobody has received anything":             {nodes: []topology.NodeState{reader("n2", 0)}, memory: known, why: "received any transaction from n1"},
+		"nobody reads from it":                     {nodes: []topology.NodeState{{Name: "n2", Reachable: true}}, memory: known, why: "received any transaction from n1"},
+		"the end is that of another server's log":  {nodes: []topology.NodeState{reader("n2", 0x40)}, memory: another, why: "a different server (system identifier 8)"},
 		"that nobody read who it was is no reason": {nodes: []topology.NodeState{reader("n2", 0x40)}, memory: topology.Memory{End: known.End}, bytes: 0xC0},
 	} {
 		nodes := append([]topology.NodeState{{Name: "n1"}}, c.nodes...)

@@ -76,7 +76,7 @@ func TestStatusNamesTheStatementThatANodeRefuses(t *testing.T) {
 	c := newRecording(t, nil)
 	c.Exec("n3", unrecorded+"SELECT pg_replication_origin_create('by hand'), pg_replication_origin_session_setup('by hand'); INSERT INTO items VALUES (2, -1)")
 	c.Exec("n1", "CREATE TABLE ledger AS SELECT 2 AS version; ALTER TABLE items ADD CHECK (price > 0)")
-	c.statusHas("n3 cannot make a schema change of n1 (SQLSTATE 23514): ALTER TABLE items ADD CHECK (price > 0)")
+	c.statusHas("n3 cannot apply a schema change from n1 (SQLSTATE 23514): ALTER TABLE items ADD CHECK (price > 0)")
 	c.selects("to_regclass('ledger')", "NULL", "n3")
 	c.Exec("n3", "DELETE FROM items WHERE id = 2")
 	c.selects("SELECT version FROM ledger", "2")

@@ -75,7 +75,7 @@ func TestQuorumCommit(t *testing.T) {
 	follow(false)
 	done := c.commit("n1", "CREATE TABLE paid (id int PRIMARY KEY); INSERT INTO paid VALUES (1)")
 	c.selects(waitingCommits, "1", "n1")
-	c.statusHas("n1: its commits wait for 1 of n2, n3", "(no_quorum)")
+	c.statusHas("n1: its commits need confirmation from 1 of n2, n3", "(no_quorum)")
 	c.answersWith("n1", "/primary", http.StatusServiceUnavailable, "the subscription of n2 is disabled")
 	c.Must(c.Mesh.Follow(t.Context(), "n3", "n1", true), <-done)
 	c.selects("SELECT count(*) FROM paid", "1", "n3")
@@ -124,7 +124,7 @@ func TestGoingOnWithTheLastNode(t *testing.T) {
 	c.selects(confirmers, "2")
 	c.answersWith("n1", "/primary", http.StatusOK, "")
 	c.Must(c.Mesh.Kill(t.Context(), "n2"), c.Mesh.Kill(t.Context(), "n1"))
-	const awaited = "commits that n1 has acknowledged may be only on n2"
+	const awaited = "commits that n1 acknowledged may exist only on n2"
 	c.answersWith("n3", "/writable", http.StatusServiceUnavailable, "n1 is down and n2 is down")
 	c.answersWith("n2", "/writable", http.StatusServiceUnavailable, "")
 	c.Eventually("the status says whom a primary would wait for", func() error {
@@ -139,7 +139,7 @@ func TestGoingOnWithTheLastNode(t *testing.T) {
 	}
 
 	c.mustSteer("n3", api.WaiveQuorum, api.SteerRequest{})
-	c.answersWith("n3", "/primary", http.StatusServiceUnavailable, "n3 is elected, but "+awaited)
+	c.answersWith("n3", "/primary", http.StatusServiceUnavailable, "n3 is elected primary, but "+awaited)
 	got, err := api.PostSwitchover(t.Context(), api.NewClient(nil), c.api("n3"), apiToken, force)
 	if err != nil || !strings.Contains(got.MayLose, awaited) {
 		t.Fatalf("%+v: %v", got, err)

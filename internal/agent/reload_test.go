@@ -37,8 +37,8 @@ func TestReload(t *testing.T) {
 		})
 	}
 	reload(func(*config.Config) {}, "is unchanged", config.ModeAuto)
-	reload(func(f *config.Config) { f.Cluster = "other" }, "that of cluster other", config.ModeAuto)
-	reload(func(f *config.Config) { f.Nodes = slices.Delete(f.Nodes, 1, 2) }, "is not in the file", config.ModeAuto)
+	reload(func(f *config.Config) { f.Cluster = "other" }, "is for cluster other", config.ModeAuto)
+	reload(func(f *config.Config) { f.Nodes = slices.Delete(f.Nodes, 1, 2) }, "is not in the configuration file", config.ModeAuto)
 	reload(func(f *config.Config) {
 		f.Mode, f.Hooks = config.ModeObserve, []config.Hook{{On: ">", Exec: []string{"/no/such/program"}}}
 	}, "/no/such/program", config.ModeAuto)

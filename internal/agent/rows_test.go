@@ -44,7 +44,7 @@ func TestRowsInPlaceOfTransactions(t *testing.T) {
 			}
 		}
 	}
-	if !strings.HasPrefix(said, "ROWS, NOT TRANSACTIONS, from n2 to n3") {
+	if !strings.HasPrefix(said, "ROWS, NOT TRANSACTIONS, copied from n2 to n3") {
 		t.Errorf("the report has %q", said)
 	}
 

@@ -71,7 +71,8 @@ func (s *scheduler) readmit(ctx context.Context, obs topology.Observation, r *pl
 	case p.Kind == planner.Rebuild:
 		s.log.Warn("node was rebuilt with a copy of another node's data", "node", p.Node, "rows", out.Member.RowsCopied, "notes", out.Member.Notes)
 	default:
-		s.log.Warn("node was readmitted, and its rows were reconciled with those of the other nodes", "node", p.Node, "report", out.Member.Reconciled.Text(p.Node))
+		s.log.Warn("node is taken back: it was readmitted, and its rows were reconciled with those of the other nodes",
+			"node", p.Node, "report", out.Member.Reconciled.Text(p.Node))
 	}
 	return out.Outcome
 }

@@ -104,7 +104,7 @@ func checkLogin(ctx context.Context, agent string, s *postgres.Server) topology.
 	}
 	return topology.Finding{
 		Code: "agent_login",
-		Detail: fmt.Sprintf("the agent of %s cannot open a new connection to %s, which it would need for a recovery: %s",
+		Detail: fmt.Sprintf("the agent of %s cannot log in to %s with a new connection, which it would need for a recovery: %s",
 			agent, s.Name(), strings.Join(strings.Fields(f.Err.Error()), " ")),
 		Remedy: "correct the password file or certificates on the agent's host, or the role and pg_hba.conf on " + s.Name() +
 			"; restart the agent only if you change the dsn itself",

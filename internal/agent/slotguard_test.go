@@ -45,7 +45,7 @@ func TestSlotsOfALostNodeAreReleased(t *testing.T) {
 	c.mu.Lock()
 	log := c.agents["n2"].log.String()
 	c.mu.Unlock()
-	if n := strings.Count(log, "slot released"); n != 2 || !strings.Contains(log, "healer node readmit n1") {
+	if n := strings.Count(log, "dropped a replication slot"); n != 2 || !strings.Contains(log, "healer node readmit n1") {
 		t.Errorf("%d releases were published", n)
 	}
 	if err := c.Mesh.Node("n1").Start(context.Background()); err != nil {

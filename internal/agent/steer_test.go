@@ -309,7 +309,7 @@ func TestAdvisedPlanIsApproved(t *testing.T) {
 			return err
 		})
 	}
-	approved("read from n1 again")
+	approved("replication from n1 to")
 	if c.Mesh.Engine() == localpg.Spock { // which may have applied transactions of others twice
 		approved("all rows of n1 and n2, n3 are compared")
 	}

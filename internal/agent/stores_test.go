@@ -79,7 +79,7 @@ func TestLostStoreIsNotTakenForAnEmptyOne(t *testing.T) {
 	c.Must(<-c.commit("n1", "INSERT INTO log VALUES (1)"))
 	c.Must(os.RemoveAll(filepath.Join(c.dirs["n2"], "stores")), os.RemoveAll(filepath.Join(c.dirs["n3"], "stores")), c.Mesh.Kill(t.Context(), "n1"))
 	release()
-	c.answersWith("n2", "/primary", http.StatusServiceUnavailable, "must apply its store")
+	c.answersWith("n2", "/primary", http.StatusServiceUnavailable, "must apply the commits that it has stored")
 	c.Must(c.Mesh.Node("n1").Start(t.Context()))
 	if next := c.oneOf("n1", "n2", "n3"); c.Text(next, "SELECT count(*)::text FROM log") != "1" {
 		t.Errorf("%s serves without the commit", next)

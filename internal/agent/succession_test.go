@@ -157,7 +157,7 @@ func (c *cluster) behindAtHandover() {
 	c.writesOn("n1", 0)
 	c.handOver("n1", "n2")
 	c.writesOn("n2", 2)
-	c.fails("n3", "/writable", "it was behind when the primary changed")
+	c.fails("n3", "/writable", "it was lagging when the primary changed")
 }
 
 // TestThirdNodeAppliesTermsInOrder: its link from the new primary is held, so nothing has to be repaired.

@@ -105,7 +105,8 @@ func (c *comparer) reportDivergence(kind events.Kind, d verification.Difference)
 		data.Versions = append(data.Versions, events.RowVersion{Node: v.Node, Missing: !v.Present, Author: v.Author, At: v.At})
 	}
 	if kind == events.DivergenceFound && !d.Mended {
-		c.log.Warn("a row is not the same on all nodes", "table", data.Table, "key", data.Key, "likely_cause", cmp.Or(d.Cause, "unknown"), "remedy", "healer verify --repair --dry-run")
+		c.log.Warn("a row differs between nodes",
+			"table", data.Table, "key", data.Key, "likely_cause", cmp.Or(d.Cause, "unknown"), "remedy", "healer verify --repair --dry-run")
 	}
 	c.reporter.report(events.Fact{
 		Cluster: c.cfg.Cluster, Kind: kind, Node: c.node, Detail: []string{data.Table, d.Key.ID(), d.Since.Format(time.RFC3339Nano)},

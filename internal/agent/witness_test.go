@@ -116,7 +116,7 @@ func TestTwoNodesAloneAreAdvised(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if len(s.Refusals) != 1 || s.Refusals[0].Reason != "mode_advise" || !strings.Contains(s.Refusals[0].Why, "without a witness") ||
+		if len(s.Refusals) != 1 || s.Refusals[0].Reason != "mode_advise" || !strings.Contains(s.Refusals[0].Why, "two nodes and no witness") ||
 			!strings.Contains(s.Refusals[0].Remedy, "witness") || s.Advice == "" {
 			return fmt.Errorf("advice %q, refusals %+v, reasons %v", s.Advice, s.Refusals, s.Reasons)
 		}

@@ -242,7 +242,7 @@ func TestRemediesOfExtensions(t *testing.T) {
 		n1.Subscriptions = n1.Subscriptions[1:]
 		r.Observation.Nodes[2].Slots = nil
 		said := fmt.Sprintf("%+v", Examine(r))
-		for _, w := range append(want, "fill n1 anew") {
+		for _, w := range append(want, "reload the data of n1") {
 			if !strings.Contains(said, w) {
 				t.Errorf("%s: no %q in %s", engine, w, said)
 			}

@@ -33,8 +33,8 @@ func TestClockSkewInTheStatus(t *testing.T) {
 		n2   topology.ClockReading
 		want string
 	}{
-		"ahead":                         {reading(2*time.Minute, 0, ms, ms), "n2: the clock of n2 is 2m0s ahead of that of n1"},
-		"behind":                        {reading(-1100*ms, 0, ms, ms), "n1: the clock of n1 is 1.1s ahead of that of n2"},
+		"ahead":                         {reading(2*time.Minute, 0, ms, ms), "n2: the clock of n2 is 2m0s ahead of the clock of n1"},
+		"behind":                        {reading(-1100*ms, 0, ms, ms), "n1: the clock of n1 is 1.1s ahead of the clock of n2"},
 		"far away, and ahead":           {reading(1500*ms, 0, 150*ms, 150*ms), "n2: the clock of n2 is 1.5s ahead"},
 		"by less than a second":         {reading(900*ms, 0, ms, ms), ""},
 		"the query is late":             {reading(0, 0, 4*s, ms), ""},

@@ -15,7 +15,7 @@ import (
 
 func TestOpenEndpoints(t *testing.T) {
 	t.Parallel()
-	open := []string{"can steer", "can read reports", "forge events"}
+	open := []string{"can send commands", "can read reports", "forge events"}
 	for _, c := range []struct {
 		host, node, file string
 		want             []string
@@ -24,7 +24,7 @@ func TestOpenEndpoints(t *testing.T) {
 		{"127.0.0.", ", listen: 0.0.0.0", "", open},
 		{"192.0.2.", "", "", open},
 		{"192.0.2.", "", "secrets: secrets", nil},
-		{"192.0.2.", "", "gossip: {keys: /k}\napi: {reader_token_file: /r}\nnats: {token_file: /n}", []string{"tokens reach the API", "tokens reach NATS"}},
+		{"192.0.2.", "", "gossip: {keys: /k}\napi: {reader_token_file: /r}\nnats: {token_file: /n}", []string{"tokens are sent to the API", "tokens are sent to NATS"}},
 	} {
 		text := "cluster: app\nnodes:\n"
 		for _, i := range []string{"1", "2"} {

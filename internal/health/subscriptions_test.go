@@ -44,7 +44,7 @@ func TestSubscriptions(t *testing.T) {
 			drop, topology.FindingLinkMissing,
 			`on n1: SELECT pg_drop_replication_slot('n3_from_n1'); on n3, with the subconninfo of "n2_from_n1" on n2: ` +
 				`CREATE SUBSCRIPTION "n3_from_n1" CONNECTION '...' PUBLICATION "mesh" WITH (origin = none, copy_data = false); ` +
-				`then, for what n3 has missed: healer verify --repair --dry-run --source n1`,
+				`then, for the changes that n3 has missed: healer verify --repair --dry-run --source n1`,
 		},
 		"dropped where an extension replicates": {func(obs topology.Observation) {
 			drop(obs)
@@ -60,7 +60,7 @@ func TestSubscriptions(t *testing.T) {
 		}, "", ""},
 		"just being read": {func(obs topology.Observation) {
 			obs.Nodes[2].Subscriptions[0].Provider = ""
-		}, topology.FindingLinkUnknown, "start its provider"},
+		}, topology.FindingLinkUnknown, "start the publisher"},
 		"one more, from elsewhere": {func(obs topology.Observation) {
 			obs.Nodes[2].Subscriptions = append(obs.Nodes[2].Subscriptions, topology.Subscription{Name: "other", Enabled: true})
 		}, "", ""},

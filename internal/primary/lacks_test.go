@@ -33,15 +33,15 @@ func TestLacks(t *testing.T) {
 	}{
 		"level with the others": {func(*planner.World, nodes) {}, ""},
 		"ahead of them":         {func(_ *planner.World, n nodes) { n[1].Subscriptions[0].Progress = 0x60 }, ""},
-		"behind":                {func(_ *planner.World, n nodes) { n[2].Subscriptions[0].Progress = 0x60 }, "n2 lacks transactions of n1 that n3 has"},
+		"behind":                {func(_ *planner.World, n nodes) { n[2].Subscriptions[0].Progress = 0x60 }, "n2 is missing transactions from n1 that n3 has"},
 		"a survivor applies":    {func(_ *planner.World, n nodes) { n[2].Subscriptions[0].Worker = topology.WorkerBusy }, "n3 is still applying"},
-		"a survivor is silent":  {func(_ *planner.World, n nodes) { n[2] = topology.NodeState{Name: "n3"} }, "n3 cannot be read"},
+		"a survivor is silent":  {func(_ *planner.World, n nodes) { n[2] = topology.NodeState{Name: "n3"} }, "n3 cannot be queried"},
 		"a survivor is lost too": {func(w *planner.World, n nodes) {
 			n[2], w.Lives[2].State = topology.NodeState{Name: "n3"}, planner.StateFailed
 		}, ""},
-		"an unknown provider":     {func(_ *planner.World, n nodes) { n[2].Subscriptions[0].Provider = "" }, "which subscription of n3"},
-		"only others reach it":    {func(w *planner.World, _ nodes) { w.Lives[0].State = planner.StateUp }, "n1 is up, but cannot be read"},
-		"it has applied none yet": {func(_ *planner.World, n nodes) { n[1].Subscriptions[0].Progress = 0 }, "n2 lacks"},
+		"an unknown provider":     {func(_ *planner.World, n nodes) { n[2].Subscriptions[0].Provider = "" }, "which subscription on n3"},
+		"only others reach it":    {func(w *planner.World, _ nodes) { w.Lives[0].State = planner.StateUp }, "n1 is up, but cannot be queried"},
+		"it has applied none yet": {func(_ *planner.World, n nodes) { n[1].Subscriptions[0].Progress = 0 }, "n2 is missing"},
 		"its first copy has all": {func(_ *planner.World, n nodes) {
 			n[1].Subscriptions[0].Progress, n[1].Subscriptions[0].Copied = 0, 0x58
 		}, ""},

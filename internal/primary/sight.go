@@ -54,7 +54,7 @@ func (s Sight) Unwell() string {
 	case v.Life == detector.LifeSuspected && e.Kind == detector.Silent && e.Lasted >= s.Patience:
 		return "its server does not answer (" + string(e.Condition) + ")"
 	case s.cutOff():
-		return "it cannot reach a majority of the agents, which may have stopped replicating from it"
+		return "it is cut off from a majority of the agents, so other nodes may have stopped replicating from it"
 	}
 	return ""
 }

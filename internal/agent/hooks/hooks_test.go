@@ -228,7 +228,7 @@ func TestProgramThatFails(t *testing.T) {
 		stat, err := os.ReadFile("/proc/" + strings.TrimSpace(string(child)) + "/stat")
 		return err != nil || strings.Contains(string(stat), ") Z ") // there may be no process to reap it
 	})
-	for _, want := range []string{"exit status 9: no luck", "/bin/sh was killed", "is tried again", `hook=1:node.failed`} {
+	for _, want := range []string{"exit status 9: no luck", "/bin/sh was killed", "will retry", `hook=1:node.failed`} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the log lacks %q:\n%s", want, log)
 		}
@@ -364,9 +364,9 @@ func TestUnusable(t *testing.T) {
 		"no program":     {config.Hook{On: ">", Exec: []string{"/no/such/program"}}, "/no/such/program"},
 		"no secret":      {config.Hook{On: ">", Webhook: "http://h", SecretFile: "/no/such/file"}, "/no/such/file"},
 		"an open secret": {config.Hook{On: ">", Webhook: "http://h", SecretFile: open}, "chmod 0600"},
-		"an empty file":  {config.Hook{On: ">", Webhook: "http://h", SecretFile: secretFile(t, "# none\n")}, "has no secret"},
-		"a short secret": {config.Hook{On: ">", Webhook: "http://h", SecretFile: secretFile(t, "hunter2")}, "line 1 has 7 bytes"},
-		"no base64":      {config.Hook{On: ">", Webhook: "http://h", SecretFile: secretFile(t, "whsec_hunter2!")}, "line 1 is not base64"},
+		"an empty file":  {config.Hook{On: ">", Webhook: "http://h", SecretFile: secretFile(t, "# none\n")}, "contains no secret"},
+		"a short secret": {config.Hook{On: ">", Webhook: "http://h", SecretFile: secretFile(t, "hunter2")}, "line 1 has only 7 bytes"},
+		"no base64":      {config.Hook{On: ">", Webhook: "http://h", SecretFile: secretFile(t, "whsec_hunter2!")}, "line 1: the text after whsec_ is not valid base64"},
 	} {
 		_, err := Start(t.Context(), Options{Hooks: []config.Hook{c.hook}, Log: slog.New(slog.DiscardHandler)})
 		f, ok := errors.AsType[*topology.Fault](err)

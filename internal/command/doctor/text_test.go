@@ -24,7 +24,7 @@ func TestText(t *testing.T) {
 	got := reportOf("app", r).text()
 	for _, want := range []string{
 		"n1  PostgreSQL 18.4\n  no problems\n",
-		"n2  not reachable\n  blocking  unreachable: the server cannot be read: refused\n            start it",
+		"n2  not reachable\n  blocking  unreachable: the server cannot be queried: refused\n            start the server",
 		"\nround trips\n  to n1: from here 2.0 ms, from n2 80 ± 3 ms\n",
 		"\ncluster app\n  warning   no_witness: ", "\napp: 1 blocking, 1 warning\n",
 	} {

@@ -50,15 +50,15 @@ func TestAddGrowsASingleServer(t *testing.T) {
 		return append([]string{"add", name, "--yes", "--pg-bin", programs.BinDir, "--dsn", fmt.Sprint("host=127.0.0.1 port=", l.Mesh.Node(server).Port())}, more...)
 	}
 	alone := l.text()
-	l.fails("leads to the database of n1", add("n2", "n1", "--dsn", fmt.Sprint("host=same hostaddr=127.0.0.1 port=", l.Mesh.Node("n1").Port()))...)
+	l.fails("points to the database of n1", add("n2", "n1", "--dsn", fmt.Sprint("host=same hostaddr=127.0.0.1 port=", l.Mesh.Node("n1").Port()))...)
 	l.fails("no node has that name", add("n2", "n2", "--connection", "n9=host=127.0.0.1")...)
 	l.fails("is the address of n1", add("n2", "n2", "--connection", "n2="+l.Mesh.Node("n1").DSN())...)
 	l.fails("choose another name", add("n1", "n2")...)
-	l.fails("without a key: public.loose", add("n2", "n2")...)
+	l.fails("once they are published: public.loose", add("n2", "n2")...)
 	l.Exec("n1", `ALTER TABLE loose REPLICA IDENTITY FULL; ALTER TABLE ticket ALTER id SET INCREMENT 1 RESTART 200`)
-	l.fails("table Odd.Name has rows", add("n3", "n3")...)
+	l.fails("table Odd.Name is not empty", add("n3", "n3")...)
 	l.Exec("n2", `CREATE TABLE other AS SELECT 1`)
-	l.fails("table public.other has rows", add("n2", "n2")...)
+	l.fails("table public.other is not empty", add("n2", "n2")...)
 	l.Exec("n2", `DROP TABLE other`)
 	for _, workers := range []string{"0", "4"} {
 		l.Mesh.Node("n2").SetConf("max_logical_replication_workers", workers)
@@ -86,7 +86,7 @@ func TestAddGrowsASingleServer(t *testing.T) {
 	for _, at := range []string{"schema", "copy", "back"} {
 		l.killAt(at, add("n2", "n2")...)
 	}
-	l.fails("n2 is being added", add("n3", "n3")...)
+	l.fails("n2 is still being added", add("n3", "n3")...)
 	var d struct{ Verified, Already bool }
 	l.ok(&d, add("n2", "n2")...)
 	l.refine()
@@ -112,7 +112,7 @@ func TestAddGrowsASingleServer(t *testing.T) {
 		t.Errorf("once more: %+v, with the file\n%s", d, l.text())
 	}
 	l.Exec("n3", "DROP SUBSCRIPTION healer_app_mesh_n1_n3_m")
-	l.fails("n3 is no new node", "add", "n3", "--yes")
+	l.fails("n3 is not a new node", "add", "n3", "--yes")
 }
 
 // With one writer the new node gets the sequences as they are, and where they are.

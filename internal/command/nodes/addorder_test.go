@@ -81,7 +81,7 @@ func TestAddRepairsBacklogsOutOfOrder(t *testing.T) {
 			t.Errorf("%s has %s, want %s", node, got, want)
 		}
 	}
-	for _, note := range []string{"4 rows of n3 differed", "2 rows differ between other nodes", "healer repairs show"} {
+	for _, note := range []string{"4 rows on n3 still differed", "2 rows differ between other nodes", "healer repairs show"} {
 		if !strings.Contains(strings.Join(d.Notes, "\n"), note) {
 			t.Errorf("no note says %q: %q", note, d.Notes)
 		}

@@ -20,7 +20,7 @@ func TestAddNamesAllMissingRoles(t *testing.T) {
 	programs, err := localpg.Find(17)
 	l.Must(err)
 	add := []string{"add", "n2", "--yes", "--pg-bin", programs.BinDir, "--dsn", fmt.Sprint("host=127.0.0.1 port=", l.Mesh.Node("n2").Port())}
-	l.fails(`it lacks the roles "Auditor", billing, tenant, web`, add...)
+	l.fails(`these roles do not exist: "Auditor", billing, tenant, web`, add...)
 	l.Exec("n2", roles)
 	l.ok(&struct{}{}, add...)
 }

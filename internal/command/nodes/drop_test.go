@@ -24,7 +24,7 @@ func TestDrop(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 18)
 	l.fill()
-	l.fails("a live node is not dropped", "drop", "n1", "--yes")
+	l.fails("cannot drop n1, because its server is still running", "drop", "n1", "--yes")
 	l.fails("not in the configuration file", "drop", "n9", "--yes")
 
 	// Healer's slots for n1, and one of another program that must stay.
@@ -114,5 +114,5 @@ func TestDropUnverified(t *testing.T) {
 	}
 	// One of three nodes is no majority.
 	l.Must(l.Mesh.Kill(t.Context(), "n3"))
-	l.fails("needs the majority", "drop", "n1", "--yes", "--force")
+	l.fails("needs a majority", "drop", "n1", "--yes", "--force")
 }

@@ -32,7 +32,7 @@ func TestReadmit(t *testing.T) {
 		_, err := e.Fence(ctx, n, sub, topology.Identity{})
 		l.Must(err)
 	}
-	l.fails("start it first", "readmit", "n1", "--yes")
+	l.fails("start the server first", "readmit", "n1", "--yes")
 	n1 := l.Mesh.Node("n1")
 	l.Must(n1.Start(ctx))
 	var d readmittedDoc

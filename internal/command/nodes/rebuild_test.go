@@ -221,8 +221,8 @@ func TestRebuildRefused(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 18)
 	l.fill()
-	l.fails("no verified recovery", "rebuild", "n1", "--yes")
-	l.fails("table Odd.Name has rows", "rebuild", "n1", "--yes", "--force")
+	l.fails("has not been completed and verified", "rebuild", "n1", "--yes")
+	l.fails("table Odd.Name is not empty", "rebuild", "n1", "--yes", "--force")
 	l.fails("--from n9", "rebuild", "n1", "--yes", "--force", "--wipe", "--from", "n9")
 	l.lose()
 	l.replace(18, false)
@@ -232,9 +232,9 @@ func TestRebuildRefused(t *testing.T) {
 		l.Must(e.Bar(t.Context(), n, "n1", "behind_watermark", topology.Identity{SystemID: 1}), e.Owe(t.Context(), n, "n1", "n2"))
 	}
 	none := t.TempDir()
-	l.fails("there is no pg_dump", "rebuild", "n1", "--yes", "--pg-bin", none)
+	l.fails("pg_dump is needed to copy the schema", "rebuild", "n1", "--yes", "--pg-bin", none)
 	l.Must(os.WriteFile(filepath.Join(none, "pg_dump"), []byte("#!/bin/sh\necho 'pg_dump (PostgreSQL) 15.9'\n"), 0o755))
-	l.fails("of version 15 and cannot dump PostgreSQL 18", "rebuild", "n1", "--yes", "--pg-bin", none)
+	l.fails("is version 15 and cannot dump PostgreSQL 18", "rebuild", "n1", "--yes", "--pg-bin", none)
 	l.fails("it has not Odd.Name, public.account", "rebuild", "n1", "--yes", "--schema-prepared")
 
 	programs, err := localpg.Find(18)

@@ -192,9 +192,9 @@ func TestRestoreAfterMistakenDelete(t *testing.T) {
 		kills []string
 	}{
 		"the primary":       {quorum, "n1", nil},
-		"a follower":        {quorum, "n2", []string{"saving its rows", "ending its recovery", "n1: copy", "n3: back"}},
+		"a follower":        {quorum, "n2", []string{"saving its rows", "promoting the restored server", "n1: copy", "n3: back"}},
 		"all write":         {"writers: all", "n1", nil},
-		"all write, killed": {"writers: all", "n2", []string{"n1: slots", "n3: copy", "n3: sequences", "opening all nodes"}},
+		"all write, killed": {"writers: all", "n2", []string{"n1: slots", "n3: copy", "n3: sequences", "allowing writes again"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newRewound(t, c.settings)

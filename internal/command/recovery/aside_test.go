@@ -103,7 +103,7 @@ func twoQuestions(l *lab, k int, renumbers, invoices string) {
 	l.healer(1, "link heal --yes", "different rows of public.orders")
 	l.commit("n1: UPDATE orders SET k = k + 900")
 	l.healer(1, "link heal --yes", "different rows of public.invoices")
-	l.healer(0, "link heal --dry-run", "n1 -> n2 (duplicate_key): n2 already has a row of public.invoices")
+	l.healer(0, "link heal --dry-run", "n1 -> n2 (duplicate_key): n2 already has a row in table public.invoices")
 	l.healer(1, "link heal --yes", "different rows of public.invoices")
 	l.commit(renumbers + ": UPDATE invoices SET k = k + 900")
 	l.healer(0, "link heal --yes")

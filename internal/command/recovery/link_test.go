@@ -156,7 +156,7 @@ func duplicateKeys(l *lab) {
 		"n1: INSERT INTO kv VALUES (5, 'moved')", "n2: INSERT INTO kv VALUES (5, 'n2')", "n1: UPDATE kv SET k = 50 WHERE k = 5",
 		"n2: INSERT INTO kv VALUES (6, 'n2')", "n3: INSERT INTO kv VALUES (6, 'n3')", "n1: INSERT INTO kv VALUES (6, 'n1')",
 	)
-	l.healer(0, "link heal --dry-run", "n1 -> n2 (duplicate_key): n2 already has a row of public.kv with (k)=(1)")
+	l.healer(0, "link heal --dry-run", "n1 -> n2 (duplicate_key): n2 already has a row in table public.kv with (k)=(1)")
 	if got := l.Text("n1", "SELECT v FROM kv WHERE k = 1"); got != "loser" {
 		l.Errorf("a dry run has written %q", got)
 	}

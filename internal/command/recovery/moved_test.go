@@ -39,7 +39,7 @@ func TestRunMovedSlots(t *testing.T) {
 	if got := l.Text("n3", `SELECT count(*)::text FROM pg_replication_origin WHERE roname LIKE 'healer:gap:%'`); got != "1" {
 		t.Errorf("%s gap marks on n3, want one until it is healed", got)
 	}
-	l.healer(0, "recovery run --failed n1 --yes --rows", ": verified after", "ROWS, NOT TRANSACTIONS, from n2 to n3")
+	l.healer(0, "recovery run --failed n1 --yes --rows", ": verified after", "ROWS, NOT TRANSACTIONS, copied from n2 to n3")
 	l.equal()
 	l.healer(0, "recovery run --failed n1 --yes", "nothing to do")
 }

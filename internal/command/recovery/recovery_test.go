@@ -215,5 +215,5 @@ func TestByHand(t *testing.T) {
 	// Without a slot to decode from the plan says so, and a run is refused once the survivors are
 	// fenced off.
 	l.healer(0, "slots drop --node n2 --slot "+slot+" --yes "+slot, "dropped")
-	l.healer(0, "recovery plan --failed n1", "as things are, nothing can be carried", "slot_missing")
+	l.healer(0, "recovery plan --failed n1", "as things stand, the missing transactions cannot be replayed", "slot_missing")
 }

@@ -65,7 +65,7 @@ func TestRunRows(t *testing.T) {
 	}
 
 	// A table without a key is compared but not repaired, so nothing counts as carried.
-	l.healer(1, command+" --rows", "could not all be made equal", "public.log: 40 differ", "healer verify --repair --dry-run --origin n1")
+	l.healer(1, command+" --rows", "some rows still differ between", "public.log: 40 rows differ", "healer verify --repair --dry-run --origin n1")
 	if got := l.progress("n3"); got != old {
 		t.Errorf("n3 counts as having n1 up to %s, although it has not", got)
 	}
@@ -81,7 +81,7 @@ func TestRunRows(t *testing.T) {
 	l.Must(err)
 	l.Must(hidden.Close(ctx))
 
-	l.healer(0, command+" --rows", ": verified after", "ROWS, NOT TRANSACTIONS, from n2 to n3", "rows  ")
+	l.healer(0, command+" --rows", ": verified after", "ROWS, NOT TRANSACTIONS, copied from n2 to n3", "rows  ")
 	l.equal()
 	if a, b := l.progress("n2"), l.progress("n3"); a != b {
 		t.Errorf("n2 counts as having n1 up to %s, n3 up to %s", a, b)

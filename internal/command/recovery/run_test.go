@@ -59,12 +59,12 @@ func TestRunByHand(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	ctx := t.Context()
-	l.healer(1, "recovery run --failed n1 --yes", "node_alive: n1 is not judged lost")
+	l.healer(1, "recovery run --failed n1 --yes", "node_alive: n1 has not been declared failed")
 	l.gap()
 
 	const fences = `SELECT count(*)::text FROM pg_replication_origin WHERE roname LIKE 'healer:fence:%'`
 	l.healer(0, "recovery run --failed n1 --dry-run", "source: n2", "subscribe n2 -> n3")
-	l.healer(1, "recovery run --failed n1 --source n3 --yes", "source_behind", "hint: name one that holds all of it as the source: n2")
+	l.healer(1, "recovery run --failed n1 --source n3 --yes", "source_behind", "hint: choose a source that has all the transactions: n2")
 	l.healer(1, "recovery run --failed n1", "will not replicate from n1", `you typed "no" instead of n1, so nothing was done`)
 	if got := l.Text("n2", fences); got != "0" {
 		t.Fatalf("%s fences, although nothing was to be done", got)

@@ -219,7 +219,7 @@ func TestAdvancedSlotIsFound(t *testing.T) {
 	r.skip(`INSERT INTO a VALUES (1)`)
 	r.Exec("n1", `INSERT INTO b VALUES (1)`)
 	r.Must(r.Mesh.Follow(t.Context(), "n2", "n1", true))
-	r.says("rows of public.a differ: n2 has missed changes of n1, because slot", "public.b")
+	r.says("rows of public.a differ: n2 has missed changes from n1, because slot", "public.b")
 	r.Exec("n1", `DELETE FROM a`)
 	r.says("[]")
 }
@@ -239,7 +239,7 @@ func TestAdvancedSlotIsRememberedWhileALinkIsDisabled(t *testing.T) {
 	r.Exec("n1", `SELECT pg_replication_slot_advance($1, pg_current_wal_lsn())`, topology.HistorySlotName("app", "n1"))
 	r.looked()
 	r.Must(r.Mesh.Follow(t.Context(), "n2", "n1", true))
-	r.says("rows of public.a differ: n2 has missed changes of n1, because slot")
+	r.says("rows of public.a differ: n2 has missed changes from n1, because slot")
 }
 
 func TestWritesBetweenTwoSubscriptionsAreFound(t *testing.T) {
@@ -254,7 +254,7 @@ func TestWritesBetweenTwoSubscriptionsAreFound(t *testing.T) {
 	r.Exec("n2", `SELECT pg_replication_origin_session_setup('copy'); INSERT INTO b VALUES (1); COMMIT; SELECT pg_replication_origin_session_reset()`)
 	r.looked()
 	r.Exec("n2", create)
-	r.says("rows of public.a differ: n2 has missed changes of n1, because slot anew", "public.b")
+	r.says("rows of public.a differ: n2 has missed changes from n1, because slot anew", "public.b")
 	r.Exec("n1", `DELETE FROM a`)
 	r.says("[]")
 }
@@ -314,7 +314,7 @@ func TestFailingCopyIsNamedAndEnded(t *testing.T) {
 	r.Exec("n1", "ALTER SUBSCRIPTION "+localpg.SubscriptionName("n1", "n2")+" REFRESH PUBLICATION WITH (copy_data = false)")
 	r.Exec("n2", "ALTER SUBSCRIPTION "+r.sub+" REFRESH PUBLICATION")
 	r.Exec("n1", `INSERT INTO d VALUES (2)`)
-	r.says("copy_stuck n2 misses what n1 writes to public.d: the initial copy fails")
+	r.says("copy_stuck n2 does not receive the changes that n1 makes to public.d: the initial table copy keeps failing")
 	g := mesh.New(r.engine, r.servers).Group(r.engine.ObserveAll(t.Context()))
 	colliding, err := subtables.ReadColliding(t.Context(), g)
 	r.Must(err)

@@ -32,7 +32,7 @@ func TestOwnersWhoCouldGetHealersRights(t *testing.T) {
 		slices.Sort(out)
 		return out
 	}
-	want := []string{" schema_trust: shop", "n1 owner_code: table public.t runs function public.f(integer) as whoever reads or writes it", "n1 schema_superuser: app"}
+	want := []string{" schema_trust: shop", "n1 owner_code: table public.t runs function public.f(integer) with the privileges of whoever reads or writes it", "n1 schema_superuser: app"}
 	if got := warnings(); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -60,7 +60,7 @@ func TestWhatWeakensAQuorum(t *testing.T) {
 	expect("n1", "quorum_uncovered", "tables: public.cache (unlogged); large objects; other databases: other")
 	run("n2", expect("n2", "quorum_slow", localpg.SubscriptionName("n2", "n1"))[0])
 	expect("n2", "quorum_slow")
-	remedies := expect("n1", "quorum_weakened", "remote_write for ROLE weak", "local for the server", "fsync is off", "has *", "lists backup")
+	remedies := expect("n1", "quorum_weakened", "remote_write for ROLE weak", "local for the server", "fsync is off", "contains *", "lists backup")
 
 	l.Config.Commit = config.CommitQuorum
 	expect("n1", "quorum_refused", "it lists backup")
@@ -79,6 +79,6 @@ func TestWhatWeakensAQuorum(t *testing.T) {
 	servers["n1"], err = postgres.Open("n1", l.Mesh.Node("n1").DSN()+" user=weak")
 	l.Must(err)
 	t.Cleanup(servers["n1"].Close)
-	run("n1", expect("n1", "quorum_rights", "lacks a right")[0])
+	run("n1", expect("n1", "quorum_rights", "lacks the privilege")[0])
 	expect("n1", "quorum_rights")
 }

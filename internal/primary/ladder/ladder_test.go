@@ -78,7 +78,7 @@ func TestRungs(t *testing.T) {
 		},
 		"only it has some commits": {
 			func(in *input) { n3Lags(in); in.World.Flows = in.World.Flows[:1] }, "apply",
-			"apply, error 23514; agents cannot rebuild n2: no other node could take over from n1 with all the commits that it has",
+			"apply, error 23514; agents cannot rebuild n2: no other node could replace the primary n1 without losing commits that n2 has received",
 		},
 		"a rebuild was interrupted": {
 			func(in *input) {

@@ -179,7 +179,7 @@ func Awaited(last topology.Quorum, lost string, obs topology.Observation) string
 		if unread := Unread(q, lost, obs); len(unread) > 0 {
 			slices.Sort(unread)
 			return fmt.Sprintf("commits that %s acknowledged may exist only on %s; "+
-				"Healer must first reach %d of those nodes and stop their replication from %[1]s%[4]s",
+				"Healer must first reach %d of those nodes and disable the subscription to %[1]s there%[4]s",
 				lost, strings.Join(unread, ", "), max(len(unread)-q.Needed+1, 1), unapplied(unread, lost, obs))
 		}
 	}

@@ -125,7 +125,7 @@ func TestSurvivorsSettingIsAssumedOfTheLostNode(t *testing.T) {
 	lose(obs, 0)
 	lose(obs, 1)
 	fence(obs, 2)
-	if why := quorum.Awaited(topology.Quorum{}, "n1", obs); !strings.Contains(why, "may be only on n2") {
+	if why := quorum.Awaited(topology.Quorum{}, "n1", obs); !strings.Contains(why, "may exist only on n2") {
 		t.Errorf("it waits for %q", why)
 	}
 	if quorum.Kept(topology.Quorum{}, "n1", obs) {
@@ -163,7 +163,7 @@ func TestAgentWithoutMemoryWaitsForAStore(t *testing.T) {
 		fence(obs, 1)
 		fence(obs, 2)
 		obs.Nodes[2].Subscriptions[0].Stores = []string{"lost"}
-		if why := quorum.Awaited(topology.Quorum{}, "n1", quorum.AllWidened(obs)); !strings.Contains(why, "the agent of n3 must apply its store") {
+		if why := quorum.Awaited(topology.Quorum{}, "n1", quorum.AllWidened(obs)); !strings.Contains(why, "the agent of n3 must apply the commits that it has stored") {
 			t.Errorf("with %s it waits for %q", setting, why)
 		}
 	}
@@ -177,7 +177,7 @@ func TestLacking(t *testing.T) {
 		want   string
 	}{
 		"one is enough": {func(*topology.NodeState) {}, nil, ""},
-		"stopped":       {func(*topology.NodeState) {}, stopped, "its commits wait for 1 of n2, n3, but the link to n2 has stopped and n3 is down"},
+		"stopped":       {func(*topology.NodeState) {}, stopped, "its commits need confirmation from 1 of n2, n3, but replication to n2 has stopped and n3 is down"},
 		"disabled":      {func(n *topology.NodeState) { n.Subscriptions[0].Enabled = false }, nil, "the subscription of n2 is disabled"},
 		"taken over": {func(n *topology.NodeState) {
 			n.Subscriptions[0].Enabled, n.Subscriptions[0].Takeover.Cause = false, topology.CauseDuplicateKey

@@ -135,7 +135,7 @@ func (w *world) suffer() error {
 	handsOff := len(down) == 0 && w.orders.Policy.Mode == planner.ModeAuto && !slices.Contains(w.orders.Paused, "")
 	for remedies := 0; w.violation == nil && !w.writes(20*second); remedies++ {
 		status := w.nodes[slices.IndexFunc(w.nodes, (*node).awake)].answer
-		if n := w.holder(); n != nil && strings.Contains(n.answer.NotWritable, "its commits wait") { // the finding no_quorum
+		if n := w.holder(); n != nil && strings.Contains(n.answer.NotWritable, "its commits need confirmation") { // the finding no_quorum
 			status.Why, status.Remedy = n.answer.NotWritable, role.HealingHeldUp(w.orders)
 		}
 		if handsOff || remedies == 3 || !w.applyRemedy(status.Remedy) {

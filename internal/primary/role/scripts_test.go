@@ -164,7 +164,7 @@ var scripts = []script{
 		n2.refusingSince, n3.refusingSince = w.now, w.now
 		w.pass(7 * second)
 		n1.refusingSince = w.now
-		w.expect("n2 knows", w.within(3*second, func() bool { return strings.Contains(n2.answer.Why, "n1 is elected, but its server is shutting down") }))
+		w.expect("n2 knows", w.within(3*second, func() bool { return strings.Contains(n2.answer.Why, "n1 is elected primary, but its server is shutting down") }))
 	}},
 	{"a server that ignores reloads is passed over, and named", strict, func(w *world, n1, n2, n3 *node) {
 		w.quiesce()
@@ -215,7 +215,7 @@ var scripts = []script{
 		n1.crash()
 		n2.crash()
 		w.orders.QuorumWaived = true
-		w.expect("n3 waits", !w.writes(8*second) && strings.Contains(n3.answer.Why, "may be only on n2"))
+		w.expect("n3 waits", !w.writes(8*second) && strings.Contains(n3.answer.Why, "may exist only on n2"))
 	}},
 	{"a successor is lost while its only confirmer is behind", strict, func(w *world, n1, n2, n3 *node) {
 		w.orders.Policy.Mode, n3.from[0].starved = planner.ModeAdvise, true

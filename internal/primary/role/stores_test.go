@@ -140,7 +140,7 @@ var storeScripts = []script{
 		w.onlyStored(n1)
 		n1.lose()
 		w.forget(n2)
-		w.expect("nobody serves", !w.writes(15*second) && strings.Contains(n3.answer.Why, "the agent of n2 must apply its store"))
+		w.expect("nobody serves", !w.writes(15*second) && strings.Contains(n3.answer.Why, "the agent of n2 must apply the commits that it has stored"))
 		w.mend()
 		w.expect("the old primary brings the commits", w.writes(20*second))
 	}},

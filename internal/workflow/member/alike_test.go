@@ -24,8 +24,8 @@ func TestSentOtherwise(t *testing.T) {
 	want := `public.a: n2 sends all rows, n3 sends rows WHERE (v > 2)
 public.b: n2 sends rows WHERE (v > 1), n3 sends all rows
 public.c: n2 sends columns id, v, n3 sends all columns
-public.d is published by n2 alone
-public.e is published by n3 alone`
+public.d is published only by n2
+public.e is published only by n3`
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
