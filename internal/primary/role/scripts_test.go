@@ -164,7 +164,9 @@ var scripts = []script{
 		n2.refusingSince, n3.refusingSince = w.now, w.now
 		w.pass(7 * second)
 		n1.refusingSince = w.now
-		w.expect("n2 knows", w.within(3*second, func() bool { return strings.Contains(n2.answer.Why, "n1 is elected primary, but its server is shutting down") }))
+		w.expect("n2 knows", w.within(3*second, func() bool {
+			return strings.Contains(n2.answer.Why, "n1 is elected primary, but its server is shutting down")
+		}))
 	}},
 	{"a server that ignores reloads is passed over, and named", strict, func(w *world, n1, n2, n3 *node) {
 		w.quiesce()
