@@ -98,7 +98,7 @@ func losesNothing(r rig) {
 
 // losesReceived: the hole is found although the apply worker has gone on behind it, also without a third node.
 func losesReceived(r rig) {
-	const want = "lacks what n2 wrote to public.kv"
+	const want = "lacks a change that n2 made to table public.kv"
 	for i, sql := range []string{"DELETE FROM kv WHERE k = 1", "INSERT INTO kv VALUES (4, 'n2')"} {
 		r.confirmed()
 		r.loses("n2", sql)

@@ -262,7 +262,7 @@ func TestReadmitRevertsMisdirectedChanges(t *testing.T) {
 	follow(false)
 	l.allHave(map[string]string{"users": "(1,ann) (2,cyril)", "balance": "(2,21)"})
 
-	l.fails("public.orders_all (10) on n2 would get another parent", "readmit", "n1", "--yes")
+	l.fails("public.orders_all (10) on n2 would reference the wrong parent row", "readmit", "n1", "--yes")
 	l.merged("--yes", "--keep", "n2")
 	l.allHave(map[string]string{"users": "(1,ann) (2,bob)", "orders": "(10,2)", "balance": "(1,1) (2,21)"})
 }
@@ -304,7 +304,7 @@ func TestReadmitWhenOneSurvivorHasReadOn(t *testing.T) {
 				l.Must(l.Mesh.Follow(ctx, n, "n1", true), l.Mesh.WaitCaughtUp(ctx, "n1", n), l.Mesh.Follow(ctx, n, "n1", false))
 			}
 
-			l.fails("public.lines (tail) on "+c.other+" would get another parent", "readmit", "n1", "--yes", force)
+			l.fails("public.lines (tail) on "+c.other+" would reference the wrong parent row", "readmit", "n1", "--yes", force)
 			l.merged("--yes", force, "--keep", c.keep)
 			l.allHave(sides[c.keep == "n1"])
 		})
@@ -326,7 +326,7 @@ func TestReadmitAfterAParentWasOverwritten(t *testing.T) {
 	l.Exec("n2", `UPDATE orders SET buyer = 2`)
 	l.Must(l.Mesh.WaitCaughtUp(ctx), l.Mesh.Follow(ctx, "n2", "n1", false), l.Mesh.Follow(ctx, "n3", "n1", false))
 
-	l.fails("public.lines (tail) on n2 would get another parent", "readmit", "n1", "--yes")
+	l.fails("public.lines (tail) on n2 would reference the wrong parent row", "readmit", "n1", "--yes")
 	l.merged("--yes", "--keep", "n2")
 	l.allHave(map[string]string{"orders": "(10,2)", "lines": `(fork,10) (late,10)`})
 }

@@ -156,7 +156,7 @@ func (m *model) nobody() []string {
 	for _, n := range m.reading.silent {
 		lines = append(lines, "  "+n)
 	}
-	return append(lines, "see whether the agents run and whether their `api` addresses can be reached from here")
+	return append(lines, "check that the agents are running, and that their `api` addresses are reachable from here")
 }
 
 func (m *model) tabs(width int) string {
@@ -244,7 +244,7 @@ func (m *model) helpFrame(width, height int) string {
 		"",
 		"In the matrix a row is a node, a column an origin:",
 		"  how far the node has applied it, or what it lacks",
-		"  −12k  bytes of the origin's log that a peer has",
+		"  −12k  bytes of the origin's WAL that it lacks",
 		"  ▣     fenced off from the origin by Healer",
 		"  ↯     no apply worker reads from it",
 		"",

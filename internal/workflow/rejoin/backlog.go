@@ -61,7 +61,7 @@ func (r *Run) withBacklogs(ctx context.Context, specs, replicated []rowsync.Spec
 	if err == nil || ctx.Err() != nil {
 		return specs, false, ctx.Err()
 	}
-	r.Log.Warn("all tables are compared, because no log shows what was written while a node was away", "error", err)
+	r.Log.Warn("comparing all tables, because the WAL does not show which rows were written while a node was away", "error", err)
 	return replicated, true, nil
 }
 
@@ -71,7 +71,7 @@ const backlogLimit = time.Minute
 
 func awaitBacklogs(ctx context.Context, applied bykey.Barrier) error {
 	return mesh.Within(backlogLimit, applied, func(err error) error {
-		return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows are compared when the backlogs are applied: %v", err)
+		return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows cannot be compared until replication has caught up: %v", err)
 	})(ctx)
 }
 
@@ -92,7 +92,7 @@ func waitOnlyBarrier(g *mesh.Group) bykey.Barrier {
 		limited, cancel := context.WithTimeout(ctx, delayLimit)
 		defer cancel()
 		if err := g.Barrier(limited); err != nil && ctx.Err() == nil {
-			return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows are compared when the backlogs are applied: %v", err)
+			return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows cannot be compared until replication has caught up: %v", err)
 		}
 		return ctx.Err()
 	}

@@ -96,7 +96,7 @@ func (r *Run) comparison(ctx context.Context, p planner.Plan, nodes []string) (c
 	for _, n := range c.group.Nodes {
 		for _, f := range n.Fences {
 			if slices.Contains(nodes, f.Origin) { // since the plan was made. Its rejoin has to decide first what it has not sent
-				return c, topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "%s is fenced off from %s", n.Name, f.Origin)
+				return c, topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows cannot be compared yet: %s is fenced off from %s, which has to rejoin first", n.Name, f.Origin)
 			}
 		}
 	}
@@ -196,7 +196,7 @@ func unequalRows(p planner.Plan, report rowsync.Report) error {
 	bad, class := step.Differing(report)
 	return &topology.Fault{
 		Class: class, Code: "rows_differ", Node: p.Node,
-		Hint: "healer verify --repair --dry-run shows them, and it goes on once they are equal (docs/troubleshooting.md#changing-a-row-on-one-node)",
+		Hint: "healer verify --repair --dry-run shows the rows; the rejoin continues once they are equal (docs/troubleshooting.md#changing-a-row-on-one-node)",
 		Err:  fmt.Errorf("the rows of %s and %s could not all be made equal: %s", p.Node, strings.Join(p.Survivors, ", "), bad),
 	}
 }

@@ -31,7 +31,7 @@ func (r *Run) blockRecoveries(ctx context.Context, p planner.Plan) error {
 		if _, marked := n.GapOf(p.Node); marked {
 			return &topology.Fault{
 				Class: topology.Conflict, Code: string(planner.RecoveryUnfinished), Node: node,
-				Hint: "nothing to do: the recovery comes first, and is planned at the next pass",
+				Hint: "nothing to do: the agents finish the recovery first, and then the rejoin",
 				Err:  fmt.Errorf("a recovery of %s has begun on %s", p.Node, node),
 			}
 		}

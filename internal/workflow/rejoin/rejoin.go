@@ -103,7 +103,7 @@ func (r *Run) applyIdentity(ctx context.Context, p planner.Plan, _ planner.Step)
 		return executor.Result{}, err
 	}
 	return executor.Result{
-		Evidence: fmt.Sprintf("system identifier %d, timeline %d, log up to %s; the survivors hold it up to %s",
+		Evidence: fmt.Sprintf("system identifier %d, timeline %d, WAL up to %s; the other nodes have applied it up to %s",
 			n.Identity.SystemID, n.Identity.Timeline, n.Flushed, p.Watermark),
 	}, nil
 }
@@ -116,7 +116,7 @@ func checkSameFences(planned, now planner.Plan) error {
 		if slices.Contains(planned.Readers, reader) && !slices.Contains(planned.Survivors, reader) {
 			return &topology.Fault{
 				Class: topology.Conflict, Code: string(planner.RecoveryUnfinished), Node: reader,
-				Hint: "nothing to do: the rejoin is planned again at the next pass",
+				Hint: "nothing to do: the agents plan the rejoin again",
 				Err:  fmt.Errorf("%s was fenced off from %s after the rejoin was planned", reader, planned.Node),
 			}
 		}

@@ -44,7 +44,7 @@ func (r *Run) passTail(ctx context.Context, p planner.Plan, reader string) (said
 	}
 	unfinished := len(marks) > 0 && !marks[len(marks)-1].undone
 	if unfinished && overruled(obs, p.Node) {
-		return "the unsent transactions of " + p.Node + " count after all", r.keepTail(ctx, p.Node, reader, marks)
+		return "the unsent transactions of " + p.Node + " are kept after all, because an operator has chosen to continue with them", r.keepTail(ctx, p.Node, reader, marks)
 	}
 	if unfinished || undecided(obs, p.Node, marks) && !followed(obs, p.Node) {
 		t := &tailAttempt{Run: r, plan: p, marks: marks}
@@ -175,7 +175,7 @@ func (t *tailAttempt) process(ctx context.Context) (err error) {
 	}
 	return &topology.Fault{
 		Class: topology.Conflict, Code: string(planner.ComparisonWaits), Node: t.plan.Node, Hint: "end the sessions that write on " + t.plan.Node,
-		Err: fmt.Errorf("clients go on writing on %s, which is no longer the primary", t.plan.Node),
+		Err: fmt.Errorf("clients are still writing on %s, which is no longer the primary", t.plan.Node),
 	}
 }
 
@@ -339,7 +339,7 @@ func (t *tailAttempt) since(ctx context.Context) (int64, error) {
 		}
 	}
 	if since == math.MaxInt64 {
-		return 0, fmt.Errorf("no reader has marked its backlog for %s", t.plan.Node)
+		return 0, fmt.Errorf("no other node has recorded its WAL position at the time when %s was deposed", t.plan.Node)
 	}
 	return since, nil
 }
@@ -386,7 +386,7 @@ func (t *tailAttempt) replaceMark(ctx context.Context, m tailMark) error {
 func (t *tailAttempt) evidence() string {
 	said := fmt.Sprintf("of the transactions that the deposed primary %s had not sent, %d applied and %d left out", t.plan.Node, t.applied.Transactions, t.leftOut.Transactions)
 	if !t.decided {
-		said = fmt.Sprintf("an earlier run has decided which of the transactions count that the deposed primary %s had not sent", t.plan.Node)
+		said = fmt.Sprintf("an earlier run has decided which unsent transactions of the deposed primary %s are kept", t.plan.Node)
 	}
 	if t.leftOut.Transactions > 0 && t.applied.Obstacle != "" {
 		said += fmt.Sprintf(" (the first because %s)", t.applied.Obstacle)

@@ -501,7 +501,7 @@ func TestTailWaitsForASourceThatTakesPart(t *testing.T) {
 		_, err := d.Engine.Fence(d.ctx, n.Name, sub, other.Identity)
 		d.Must(err)
 	}
-	if said, err := d.run("n2", "n3"); err == nil || !strings.Contains(err.Error(), "is decided when a node is back") {
+	if said, err := d.run("n2", "n3"); err == nil || !strings.Contains(err.Error(), "must be checked against a node that continued without it") {
 		t.Errorf("the run says %q, %v", said, err)
 	}
 }

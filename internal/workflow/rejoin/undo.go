@@ -149,7 +149,7 @@ func (b *tailUndo) restore(ctx context.Context) error {
 			return err
 		}
 	}
-	return fmt.Errorf("take back what %s had not sent: %w", b.plan.Node, left)
+	return fmt.Errorf("undo the unsent transactions of the former primary %s: %w", b.plan.Node, left)
 }
 
 // pass compares and restores the rows once, except for those of the given waiting commits. left says why another pass is needed.
@@ -175,7 +175,7 @@ func (b *tailUndo) pass(ctx context.Context, w tail.Waiting) (left, err error) {
 }
 
 func (b *tailUndo) unsettled() error {
-	return topology.Faultf(topology.Transient, "unsettled", "rows that %s lacks are written faster than they can be restored", b.plan.Node)
+	return topology.Faultf(topology.Transient, "unsettled", "rows that must be restored on %s are changing too fast to be copied", b.plan.Node)
 }
 
 // checkSource fails if the source's rows may no longer replace the node's.
@@ -251,7 +251,7 @@ func (b *tailUndo) await(ctx context.Context) error {
 		if !b.stuck {
 			return err
 		}
-		b.Log.Warn("rows are restored ahead of a backlog that stays stopped", "node", b.plan.Node, "error", err)
+		b.Log.Warn("an apply worker on the former primary stays stopped, so its rows are restored without waiting for it to catch up", "node", b.plan.Node, "error", err)
 	}
 	return b.engine.Barrier(ctx, b.linksTo(b.source.Name))
 }

@@ -33,14 +33,14 @@ func (r *Run) deliverUnsent(ctx context.Context, p planner.Plan, reader string, 
 	case err == nil || ctx.Err() != nil:
 		return out, err
 	case postgres.Is(err, "lock_held"):
-		return executor.Result{Evidence: "mark removed; the healing of links applies what " + p.Node + " had not sent"}, nil
+		return executor.Result{Evidence: "mark removed; the plan that heals stopped subscriptions applies the unsent transactions of " + p.Node}, nil
 	case linkheal.Undecided(err): // the attempt has handed the link back, if its subscription may apply the rest
-		out.Evidence = "mark removed; the rest of what " + p.Node + " had not sent waits for an answer: " + err.Error()
+		out.Evidence = "mark removed; the remaining unsent transactions of " + p.Node + " wait for an operator's decision: " + err.Error()
 		return out, nil
 	}
-	r.Log.Warn("the subscription applies what the returned node had not sent, and may overwrite newer rows until they are compared",
+	r.Log.Warn("the subscription applies the returned node's unsent transactions, and may overwrite newer rows until they are compared",
 		"node", reader, "subscription", sub.Name, "error", err)
-	out.Evidence = "mark removed; subscription " + sub.Name + " applies the rest of what " + p.Node + " had not sent: " + err.Error()
+	out.Evidence = "mark removed; subscription " + sub.Name + " applies the remaining unsent transactions of " + p.Node + ": " + err.Error()
 	return out, r.handBack(ctx, p.Node, reader, limited.Err() != nil)
 }
 

@@ -23,7 +23,7 @@ func TestOneNumberDuringADeployment(t *testing.T) {
 	l.Exec("n1", `INSERT INTO b (v) VALUES ('of n1')`)
 	l.Exec("n3", `INSERT INTO a (v) VALUES ('of n3')`)
 	l.arrive("n3", "n2")
-	l.fails("have each inserted a row with this number")
+	l.fails("have each inserted a row with this value")
 
 	l.Exec("n1", `UPDATE b SET id = DEFAULT WHERE id = 3`)
 	l.synced()

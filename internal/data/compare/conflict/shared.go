@@ -11,7 +11,7 @@ type SharedNumber struct {
 
 // Error names the sequence.
 func (n SharedNumber) Error() string {
-	return n.Nodes[0] + " and " + n.Nodes[1] + " have each inserted a row with this number of sequence " + n.Sequence
+	return n.Nodes[0] + " and " + n.Nodes[1] + " have each inserted a row with this value from sequence " + n.Sequence
 }
 
 // insertEvidence says how certain it is that a node inserted its version of a row itself.

@@ -8,13 +8,13 @@ type Obstacle string
 // The obstacles.
 const (
 	OneWriter     Obstacle = "only the primary may write"
-	Unexplored    Obstacle = "no history shows what was written since"
-	TooLarge      Obstacle = "it would hold up the primary's clients"
+	Unexplored    Obstacle = "the retained WAL does not show what was written after the failover"
+	TooLarge      Obstacle = "it is so large that it would block the primary's clients"
 	Truncates     Obstacle = "it truncates a table"
-	OtherShape    Obstacle = "a table of it is not the same on the primary"
-	WrittenSince  Obstacle = "a row of it was written since"
+	OtherShape    Obstacle = "one of its tables has a different definition on the primary"
+	WrittenSince  Obstacle = "one of its rows was written again on another node"
 	Unconstrained Obstacle = "a deferrable constraint would not be checked"
-	Refused       Obstacle = "the primary refuses it"
+	Refused       Obstacle = "it fails on the primary"
 )
 
 // The limits on the size of one such transaction. Its rows stay locked on the primary until it commits.

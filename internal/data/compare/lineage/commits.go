@@ -19,7 +19,7 @@ const (
 	quiet = 100_000
 )
 
-var errUndated = errors.New("its commit timestamps do not show when it left its timeline")
+var errUndated = errors.New("its commit timestamps do not show when it was promoted")
 
 // read collects the commit timestamps of the server and its peers. The server's are read again at the end, so that they
 // include every transaction that the peers have received from it since it started.
@@ -61,7 +61,7 @@ func (l *attempt) date(ctx context.Context) error {
 	}
 	i := slices.IndexFunc(l.self.Forks, func(f topology.Fork) bool { return f.Timeline == l.Timeline })
 	if i < 0 {
-		return errors.New("its history does not show the timeline on which it took part")
+		return errors.New("its timeline history does not contain the timeline on which it last replicated")
 	}
 	l.fork = l.self.Forks[i].SwitchLSN
 	at, err := l.Engine.ForkedAt(ctx, l.Node, l.fork)
@@ -76,7 +76,7 @@ func (l *attempt) date(ctx context.Context) error {
 	}
 	visible, err := l.Engine.Committed(ctx, l.Node)
 	if err == nil && !visible.After(at) {
-		err = errors.New("its clock is behind that of the old primary")
+		err = errors.New("its clock is behind the old primary's clock")
 	}
 	l.boundary, l.horizon = at.UnixMicro(), visible.UnixMicro()
 	return err

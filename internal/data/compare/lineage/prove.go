@@ -55,8 +55,8 @@ func (m Mesh) Prove(ctx context.Context, c planner.Check, lost []string) (topolo
 		v := l.run(ctx)
 		if now := m.Engine.Observe(ctx, c.Node); now.Identity != c.Of || l.self.Identity != c.Of {
 			return topology.Proof{}, &topology.Fault{
-				Class: topology.Transient, Code: string(planner.NodeUnreachable), Node: c.Node, Hint: "try again when it is up",
-				Err: errors.New(cmp.Or(now.Problem, l.self.Problem, "the server was restarted while it was checked")),
+				Class: topology.Transient, Code: string(planner.NodeUnreachable), Node: c.Node, Hint: "try again when the server is up",
+				Err: errors.New(cmp.Or(now.Problem, l.self.Problem, "the server restarted while it was being checked for lost transactions")),
 			}
 		}
 		proof := topology.Proof{Of: c.Of, Promoted: c.Promoted(), Lacks: v.lacks, Unasked: l.unasked}
@@ -150,7 +150,7 @@ func slotOf(provider topology.NodeState, sub topology.Subscription) topology.Slo
 // unlinked returns the verdict for a node that has no known subscription to the provider.
 func unlinked(n topology.NodeState, provider string) verdict {
 	if sub, unknown := n.UnknownTo(provider); unknown {
-		return doubt("cannot be checked for lost transactions: nothing shows whether subscription %s of %s reads from %s", sub.Name, n.Name, provider)
+		return doubt("cannot be checked for lost transactions: it is unknown whether subscription %s on %s replicates from %s", sub.Name, n.Name, provider)
 	}
 	return verdict{}
 }

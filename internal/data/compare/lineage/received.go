@@ -54,7 +54,7 @@ func (l *attempt) received(ctx context.Context, p topology.NodeState) verdict {
 		return verdict{} // do not read WAL for an ordinary restart
 	}
 	v, begins, err := l.consult(ctx, in)
-	why := "the history of " + p.Name + " does not reach back that far"
+	why := "the WAL that " + p.Name + " retains does not go back far enough to check"
 	if err != nil {
 		begins, why = math.MaxInt64, err.Error()
 	}
@@ -148,7 +148,7 @@ func (l *attempt) judge(ctx context.Context, in inflow, o replay.Outline) verdic
 }
 
 func (in inflow) describe(o replay.Outline) string {
-	return fmt.Sprintf("what %s wrote to %s at %s, which it had confirmed and is not sent again", in.provider.Name, o.Table, when(o.At.UnixMicro()))
+	return fmt.Sprintf("a change that %s made to table %s at %s; its receipt was confirmed, so it will not be sent again", in.provider.Name, o.Table, when(o.At.UnixMicro()))
 }
 
 // readLog reads a peer's WAL up to the LSN until, and calls visit for each change of the transactions with the given commit
@@ -158,7 +158,7 @@ func (l *attempt) readLog(
 ) (begins int64, err error) {
 	// Opening the WAL also writes to it. An agent in mode observe, which keeps no slots, must not do that.
 	if !slices.ContainsFunc(p.Slots, func(s topology.Slot) bool { return s.Kind != topology.SlotMesh && s.Kind != topology.SlotForeign }) {
-		return 0, errors.New(p.Name + " keeps no history")
+		return 0, errors.New(p.Name + " has no history slot, so its recent WAL cannot be read")
 	}
 	log, err := history.Open(l.Engine, l.Servers[p.Name], p.Name)(ctx, 0)
 	if err != nil {

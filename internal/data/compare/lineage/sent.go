@@ -24,7 +24,7 @@ func (l *attempt) sent(ctx context.Context, p topology.NodeState) verdict {
 		if l.remembers(p, l.Node) {
 			return verdict{}
 		}
-		return doubt("may lack transactions that %s has applied of it: the commit timestamps of %s do not reach back that far", p.Name, p.Name)
+		return doubt("may lack transactions of its own that %s has applied: the commit timestamps on %s do not reach back that far", p.Name, p.Name)
 	}
 	at, certain := times[0], l.Promoted()
 	if !certain {
@@ -33,7 +33,7 @@ func (l *attempt) sent(ctx context.Context, p topology.NodeState) verdict {
 	if !certain {
 		return verdict{}
 	}
-	return verdict{lacks: fmt.Sprintf("lacks its own transaction of %s, which %s has applied", when(at), p.Name)}
+	return verdict{lacks: fmt.Sprintf("lacks its own transaction committed at %s, which %s has applied", when(at), p.Name)}
 }
 
 // corroborated returns one of the times at which a second peer also has a commit, or at which the peer's WAL shows a changed

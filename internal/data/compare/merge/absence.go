@@ -58,7 +58,7 @@ func (m *Reconciliation) readAbsence(ctx context.Context, self topology.NodeStat
 	}
 	if term.WasDeposed(m.seen, m.Node) {
 		m.away = conflict.Deposed
-		m.note("%s was deposed as the primary, so what it had not sent does not count: its versions of these rows are saved", m.Node)
+		m.note("%s was deposed as the primary, so its unsent transactions are discarded; its versions of the affected rows are saved", m.Node)
 	}
 	unsent, err := m.Repair.Node(self, nil).History.OwnCommits(ctx, m.Node, sent)
 	switch {

@@ -158,11 +158,11 @@ func (m *Reconciliation) Survey(ctx context.Context, seen topology.Observation) 
 		}
 	}
 	if len(m.misled) > 0 && m.DryRun {
-		m.note("before the fence, changes of %s have hit other rows with the same keys; these would be put back first, and are not counted here", m.Node)
+		m.note("before replication from %s was stopped, its changes were applied to different rows with the same keys; those rows would be restored first, and are not counted here", m.Node)
 	}
 	err = m.check(ctx)
 	if f, ok := errors.AsType[*topology.Fault](err); ok && m.DryRun && (f.Code == IntegrityAtRisk || f.Code == bykey.RowsUndecided) {
-		m.note("it would stop as %s: %s", f.Code, f.Hint)
+		m.note("without --dry-run it would stop as %s: %s", f.Code, f.Hint)
 		return nil
 	}
 	return err

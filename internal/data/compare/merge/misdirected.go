@@ -183,7 +183,7 @@ func (m *Reconciliation) saveLost(ctx context.Context, table topology.TableName,
 		return err
 	}
 	m.report.Contested += len(rows)
-	m.note("%d rows of %s were deleted or overwritten before the fence, by changes of other rows to which %s had given the same keys; "+
-		"they are saved from the WAL: healer repairs undo %s --dry-run --reason %s", len(rows), table, m.Node, m.Repair.Saved().ID, reusedKey)
+	m.note("%d rows of %s were deleted or overwritten by replication, because %s had reused their keys for different rows; "+
+		"they were saved from the WAL; to restore them: healer repairs undo %s --dry-run --reason %s", len(rows), table, m.Node, m.Repair.Saved().ID, reusedKey)
 	return nil
 }

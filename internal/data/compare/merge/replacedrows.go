@@ -52,8 +52,8 @@ func openReplacedRows(path string) (*replacedRows, error) {
 	}
 	if err != nil {
 		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: "no_file", Hint: "name another one with --replaced-rows FILE",
-			Err: fmt.Errorf("there is no place for rows that have to be replaced: %w", err),
+			Class: topology.Permanent, Code: "no_file", Hint: "name another file with --replaced-rows FILE",
+			Err: fmt.Errorf("cannot write the file in which replaced rows are saved: %w", err),
 		}
 	}
 	return &replacedRows{File: path}, nil

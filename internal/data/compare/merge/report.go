@@ -104,7 +104,7 @@ type Hazard struct {
 func (h Hazard) String() string {
 	switch h.Kind {
 	case otherParent:
-		return fmt.Sprintf("%s on %s would get another parent, as each side has its own %s", h.Row, h.Node, h.Other)
+		return fmt.Sprintf("%s on %s would reference the wrong parent row, because each side has inserted its own %s", h.Row, h.Node, h.Other)
 	case orphan:
 		return fmt.Sprintf("%s on %s would lose its parent %s", h.Row, h.Node, h.Other)
 	default:
@@ -122,7 +122,7 @@ type Partial struct {
 }
 
 func (p Partial) String() string {
-	return fmt.Sprintf("only a part stands of what %s committed at %s: %d of its %d rows give way, such as %s",
+	return fmt.Sprintf("the transaction that %s committed at %s is kept only in part: %d of its %d rows lose a conflict, such as %s",
 		p.Author, p.At.Format(time.RFC3339Nano), p.Lost, p.Lost+p.Kept, p.Rows[0])
 }
 
@@ -130,33 +130,33 @@ func (p Partial) String() string {
 func (r Report) Text(node string) string {
 	var b strings.Builder
 	if r.Lacks != nil {
-		fmt.Fprintf(&b, "%s lacked what was committed from %s on\n", node, r.Lacks.Format(time.RFC3339Nano))
+		fmt.Fprintf(&b, "%s lacked transactions committed since %s\n", node, r.Lacks.Format(time.RFC3339Nano))
 	}
 	if r.Wrote != nil {
-		fmt.Fprintf(&b, "the others lacked what %s had written from %s on\n", node, r.Wrote.Format(time.RFC3339Nano))
+		fmt.Fprintf(&b, "the other nodes lacked transactions that %s had committed since %s\n", node, r.Wrote.Format(time.RFC3339Nano))
 	}
 	for _, table := range slices.Sorted(maps.Keys(r.Planned)) {
 		p := r.Planned[table]
-		fmt.Fprintf(&b, "%s would have on %s %s; on the others %s; %d were changed on both sides\n", table, node, p.Node, p.Others, p.Contested)
+		fmt.Fprintf(&b, "%s would change on %s: %s; on the other nodes: %s; %d were changed on both sides\n", table, node, p.Node, p.Others, p.Contested)
 	}
 	each(&b, r.Repaired, "%s: %v")
 	each(&b, r.Undecided, "%s: %v rows are undecided")
 	each(&b, r.Assumed, "%s: the repair of %v rows rests on an assumption, because no WAL shows what happened to them")
 	each(&b, r.Left, "%s: %v rows differ and are left alone, because not all operations of the table are published")
-	first(&b, r.Hazards, len(r.Hazards), "rows do not fit together", Hazard.String)
+	first(&b, r.Hazards, len(r.Hazards), "rows cannot be reconciled", Hazard.String)
 	if r.Chosen > 0 {
-		fmt.Fprintf(&b, "--keep has settled that by changing %d rows; to reverse it: healer repairs undo %s --dry-run --reason %s\n", r.Chosen, r.repair, conflict.KeptSide)
+		fmt.Fprintf(&b, "--keep has resolved that by changing %d rows; to reverse it: healer repairs undo %s --dry-run --reason %s\n", r.Chosen, r.repair, conflict.KeptSide)
 	}
 	first(&b, r.Conflicts, r.Contested, "rows were written on both sides", func(c rowsync.Difference) string {
 		kept := "the version of " + c.Winner
 		if c.Winner == "" {
 			kept = "the deletion"
 		}
-		return fmt.Sprintf("written on both sides: %s, %s stands", Row{c.Table, c.Key}, kept)
+		return fmt.Sprintf("written on both sides: %s, %s wins", Row{c.Table, c.Key}, kept)
 	})
-	first(&b, r.Partial, len(r.Partial), "transactions stand only in part", Partial.String)
+	first(&b, r.Partial, len(r.Partial), "transactions are kept only in part", Partial.String)
 	if r.Replaced != nil && r.Replaced.Rows > 0 {
-		fmt.Fprintf(&b, "the other versions of %d rows are in %s\n", r.Replaced.Rows, r.Replaced.File)
+		fmt.Fprintf(&b, "the replaced versions of %d rows are saved in %s\n", r.Replaced.Rows, r.Replaced.File)
 	}
 	return b.String()
 }
@@ -182,7 +182,7 @@ func first[T any](b *strings.Builder, list []T, count int, what string, line fun
 func (r Report) Verdict() string {
 	said := fmt.Sprintf("%d rows compared", r.RowsCompared)
 	if r.FromLogs > 0 {
-		said += fmt.Sprintf(" (in %d tables only those that were written since the fork)", r.FromLogs)
+		said += fmt.Sprintf(" (in %d tables only the rows written since the nodes diverged)", r.FromLogs)
 	}
 	if len(r.Left) > 0 {
 		return said + ", and some still differ in " + strings.Join(slices.Sorted(maps.Keys(r.Left)), ", ")

@@ -107,14 +107,14 @@ func (m *Reconciliation) equal(report rowsync.Report, last bool) error {
 			err = fmt.Errorf("%w, the first is %s of %s: %s", err, cmp.Or(d.Row, strings.Join(d.Key, ", ")), d.Table, d.Problem)
 		}
 		return &topology.Fault{
-			Class: topology.Permanent, Code: "diverged", Node: m.Node, Err: err, Hint: "make them equal by hand, on each node alone (docs/troubleshooting.md#changing-a-row-on-one-node), and run the command again",
+			Class: topology.Permanent, Code: "diverged", Node: m.Node, Err: err, Hint: "make them equal by hand, on each node without replicating the change (docs/troubleshooting.md#changing-a-row-on-one-node), and run the command again",
 		}
 	}
 	if report.Result == rowsync.Equal || !last {
 		return nil
 	}
 	return &topology.Fault{
-		Class: topology.Transient, Code: "diverged", Node: m.Node, Hint: "run the command again while less is written",
+		Class: topology.Transient, Code: "diverged", Node: m.Node, Hint: "run the command again under a lighter write load",
 		Err: fmt.Errorf("%d rows are written faster than they can be compared", report.Unsettled),
 	}
 }

@@ -50,7 +50,7 @@ func (m *Reconciliation) tryToFollow(ctx context.Context) (err error) {
 		}
 	}
 	if err != nil {
-		m.note("all tables are read several times: %v", err)
+		m.note("the WAL cannot be followed, so every pass reads all tables: %v", err)
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func (m *Reconciliation) nothingPrepared(ctx context.Context) error {
 		if len(gids) > 0 {
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "prepared_open", Node: n, Hint: "end them with COMMIT PREPARED or ROLLBACK PREPARED (see pg_prepared_xacts), and run the command again",
-				Err: fmt.Errorf("no replication slot can be made while %d prepared transactions are open, the oldest is %q", len(gids), gids[0]),
+				Err: fmt.Errorf("cannot create a replication slot while %d prepared transactions are open; the oldest is %q", len(gids), gids[0]),
 			}
 		}
 	}
@@ -132,7 +132,7 @@ func (m *Reconciliation) sinceThen(ctx context.Context) []rowsync.Spec {
 	defer cancel()
 	specs, err := m.written.take(limited, m.Engine, m.Tables)
 	if err != nil {
-		m.note("%s: all tables are read again: %v", m.Node, err)
+		m.note("%s: the WAL could not be read, so all tables are read again: %v", m.Node, err)
 		m.unfollow(ctx)
 		return m.Tables
 	}

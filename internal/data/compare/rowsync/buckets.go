@@ -90,7 +90,7 @@ func (j *job) inBuckets(ctx context.Context) (alike bool, err error) {
 			id := key.ID()
 			had := found.had(id)
 			if before[id] == had {
-				return j.corrupt(key, "differs when the table is read, and not when it is looked up")
+				return j.corrupt(key, "differs between nodes in a sequential scan, but not in a lookup by key")
 			}
 			j.explained[id] = had
 		}

@@ -49,7 +49,7 @@ func Scan(ctx context.Context, nodes []Node, tables []Spec, opts Options) (Repor
 // scanTables is Scan, and also returns the job of each table in the report. It closes the run.
 func (r *run) scanTables(ctx context.Context, tables []Spec) (Report, []*job, error) {
 	if len(r.nodes) < 2 {
-		return Report{}, nil, topology.Faultf(topology.Permanent, "one_node", "%d nodes: there is nothing to compare with", len(r.nodes))
+		return Report{}, nil, topology.Faultf(topology.Permanent, "one_node", "a comparison needs at least two nodes, but has %d", len(r.nodes))
 	}
 	defer r.close(ctx)
 	report := newReport(r.opts, nil, time.Now())
@@ -75,14 +75,14 @@ func (r *run) scanTables(ctx context.Context, tables []Spec) (Report, []*job, er
 	}
 	for _, j := range jobs {
 		if err != nil && j.fit() && !j.equal && (!j.finished || len(j.dependent) > 0) {
-			j.report.Problem = "the comparison broke off before its end"
+			j.report.Problem = "the comparison was interrupted"
 		}
 		report.Tables = append(report.Tables, j.report)
 		report.Differences = append(report.Differences, j.rows...)
 	}
 	for _, n := range r.nodes {
 		if why := n.History.Problem(); why != nil {
-			report.Notes = append(report.Notes, fmt.Sprintf("the WAL of %s could not be read for evidence: %v", n.Name, why))
+			report.Notes = append(report.Notes, fmt.Sprintf("the WAL of %s could not be read to decide which row versions are right: %v", n.Name, why))
 		}
 	}
 	report.end(err)
@@ -130,7 +130,7 @@ func (j *job) problem(err error) error {
 	j.report.Problem = err.Error()
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) && pg.Code == "57014" {
-		j.report.Problem = fmt.Sprintf("a block took longer than %s: allow it more time, or make blocks smaller", j.opts.BlockTimeout)
+		j.report.Problem = fmt.Sprintf("reading a block of rows took longer than %s: run healer verify with a higher --block-timeout or a lower --block-rows", j.opts.BlockTimeout)
 	}
 	return nil
 }
@@ -195,7 +195,7 @@ func (j *job) define(ctx context.Context) error {
 		defs = append(defs, d)
 	}
 	if len(defs) < 2 {
-		j.report.Problem = "only one of the nodes has it"
+		j.report.Problem = "the table is on only one of the compared nodes"
 		return nil
 	}
 	key := sharedKey(defs)
@@ -214,13 +214,13 @@ func (j *job) define(ctx context.Context) error {
 		j.report.Notes = append(j.report.Notes, why)
 	}
 	if len(odd) > 0 {
-		j.report.Notes = append(j.report.Notes, "not on all nodes, so left out: column "+strings.Join(odd, ", "))
+		j.report.Notes = append(j.report.Notes, "not compared, because not on all nodes: column "+strings.Join(odd, ", "))
 	}
 	if len(j.spec.Filters) > 0 {
-		j.report.Notes = append(j.report.Notes, "only the rows that are replicated: "+strings.Join(j.spec.Filters, " AND "))
+		j.report.Notes = append(j.report.Notes, "only rows that pass the row filter are compared: "+strings.Join(j.spec.Filters, " AND "))
 	}
 	if len(columns) == 0 && len(odd) > 0 {
-		j.report.Problem = "the nodes share no column of it"
+		j.report.Problem = "the table has no column that exists on all nodes"
 	}
 	hashed := hashable(defs, columns)
 	if j.opts.Exact {

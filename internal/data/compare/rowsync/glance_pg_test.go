@@ -69,8 +69,8 @@ func TestManyTables(t *testing.T) {
 	if diff := cmp.Diff(map[string]string{
 		"public.none":   "n1: there is no such table[]",
 		"public.t9":     "n2: there is no such table[]",
-		"public.t10":    "[not on all nodes, so left out: column v]",
-		"public.copies": "[no key that all nodes share: compared by the number of equal rows]",
+		"public.t10":    "[not compared, because not on all nodes: column v]",
+		"public.copies": "[no key that all nodes share: compared by counting identical rows]",
 	}, got); diff != "" {
 		t.Error(diff)
 	}

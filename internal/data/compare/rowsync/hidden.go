@@ -85,7 +85,7 @@ func (n *hidingNode) await(ctx context.Context) error {
 		if time.Since(began) > hiddenLimit {
 			return &topology.Fault{
 				Class: topology.Transient, Code: CodeCommitsWait, Node: n.Name, Hint: "healer status shows which nodes have to confirm them",
-				Err: fmt.Errorf("rows cannot be compared while %d commits wait for confirmation", len(xids)),
+				Err: fmt.Errorf("rows cannot be compared while %d commits wait for confirmation by synchronous replication", len(xids)),
 			}
 		}
 		if err := n.endIfStarved(ctx, xids); err != nil {

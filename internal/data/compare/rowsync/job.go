@@ -132,7 +132,7 @@ func (j *job) unaltered(ctx context.Context) error {
 		if j.rels[i].def.altered(now[0]) {
 			return &topology.Fault{
 				Class: topology.Transient, Code: "table_altered", Node: n.Name,
-				Err: errors.New("its columns were altered while it was compared: compare it again"),
+				Err: errors.New("the table's columns were altered while it was compared: compare it again"),
 			}
 		}
 		return nil

@@ -28,7 +28,7 @@ func sharedKey(defs []*definition) []string {
 // choose returns the method for a table, and the reason if it is not the usual one.
 func choose(key []string) (Method, string) {
 	if key == nil {
-		return Multiset, "no key that all nodes share: compared by the number of equal rows"
+		return Multiset, "no key that all nodes share: compared by counting identical rows"
 	}
 	return Buckets, ""
 }

@@ -136,7 +136,7 @@ func (j *job) addedOnBothSides(ctx context.Context) error {
 		return err
 	}
 	if own, theirs := len(recent[conflict.Returned]), len(recent[conflict.Survivors]); min(own, theirs) > 0 && max(own, theirs) == mostRecent {
-		j.report.Notes = append(j.report.Notes, fmt.Sprintf("more than %d rows may be new: of the rest, an equal row that both sides have added counts as one", mostRecent))
+		j.report.Notes = append(j.report.Notes, fmt.Sprintf("more than %d rows may be new; beyond those, identical rows that both sides have inserted are taken for a single row", mostRecent))
 	}
 	keys := slices.Clone(j.spec.Keys)
 	for id := range recent[conflict.Returned] {

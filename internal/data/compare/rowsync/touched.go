@@ -116,7 +116,7 @@ func (s touchedRows) tables(ctx context.Context, g *mesh.Group) (on map[string][
 		case t.Copying != "":
 			skipped = append(skipped, Skipped{Table: t.Name, Kind: SkippedCopying, Why: t.Copying})
 		case t.Partial():
-			skipped = append(skipped, Skipped{Table: t.Name, Kind: SkippedPartial, Why: "only a part of it is replicated"})
+			skipped = append(skipped, Skipped{Table: t.Name, Kind: SkippedPartial, Why: "the table is only partly replicated"})
 		default:
 			for _, n := range t.Nodes {
 				on[n] = append(on[n], t.Name)

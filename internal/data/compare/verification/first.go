@@ -74,11 +74,11 @@ func (v *Verifier) restoreRows(ctx context.Context, on sessions, rows contested)
 			if d.Problem == nil {
 				v.contests.again(set, d.Key, bykey.Wrote{}, rows.overwritten[d.Key.ID()])
 			} else if !v.contests.postpone(rows, d.Key) {
-				v.o.Log.Warn("the last write of a row cannot be put back", "table", set.Table, "key", d.Key, "error", d.Problem)
+				v.o.Log.Warn("cannot restore the latest version of a row that replication has overwritten", "table", set.Table, "key", d.Key, "error", d.Problem)
 			}
 		case bykey.RowDiffers:
 			v.contests.again(set, d.Key, bykey.Wrote{}, 0) // some nodes may have accepted it
-			v.o.Log.Warn("the last write of a row cannot be put back", "table", set.Table, "key", d.Key, "error", d.Problem)
+			v.o.Log.Warn("cannot restore the latest version of a row that replication has overwritten", "table", set.Table, "key", d.Key, "error", d.Problem)
 		case bykey.RowRepaired:
 		}
 	}

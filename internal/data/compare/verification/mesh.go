@@ -142,7 +142,7 @@ func (m Mesh) confirm(ctx context.Context, compared ...rowsync.Spec) error {
 		case now.Problem != "":
 			return errors.New(now.Problem)
 		case !reflect.DeepEqual(now, was):
-			return errors.New("what is replicated of it has changed while it was compared")
+			return errors.New("the table's publications or subscriptions changed while it was compared")
 		}
 	}
 	return nil

@@ -79,7 +79,7 @@ func (p part) barrier(m Mesh, obs topology.Observation) mesh.Barrier {
 func (p part) unchanged(ctx context.Context, m Mesh) error {
 	obs, _ := m.Fresh(ctx)
 	if now, _ := m.partOf(obs); !slices.Equal(now.nodes, p.nodes) || !maps.Equal(now.lacks, p.lacks) {
-		return errors.New("the nodes have got other changes meanwhile")
+		return errors.New("the compared nodes may no longer have received the same transactions")
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func (v *Verifier) repairPart(ctx context.Context) {
 			v.contests.again(rows.RowSet, key, rows.Wrote[i], 0)
 		}
 		if !permit.Withheld(err) && ctx.Err() == nil {
-			v.o.Log.Info("rows are not compared on a part of the nodes either", "table", rows.Table, "nodes", p.nodes, "error", err)
+			v.o.Log.Info("cannot compare rows even among the nodes that have received the same transactions", "table", rows.Table, "nodes", p.nodes, "error", err)
 		}
 	}
 }
@@ -150,7 +150,7 @@ func (v *Verifier) repairOn(ctx context.Context, obs topology.Observation, p par
 		}
 	}
 	if repaired > 0 {
-		v.o.Log.Warn("rows were made equal on the nodes that have got the same changes", "table", set.Table, "nodes", p.nodes, "rows", repaired)
+		v.o.Log.Warn("rows were made equal on the nodes that have received the same transactions", "table", set.Table, "nodes", p.nodes, "rows", repaired)
 	}
 	return err
 }

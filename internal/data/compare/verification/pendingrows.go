@@ -110,7 +110,7 @@ func (v *Verifier) notifyCompared(ctx context.Context, on sessions, sets []bykey
 		return
 	}
 	if err := v.o.Compared(ctx, on.opened(), sets); err != nil && ctx.Err() == nil {
-		v.o.Log.Warn("rows that were compared could not be checked further", "error", err)
+		v.o.Log.Warn("cannot check the constraints of the compared rows", "error", err)
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 	obs, obstacle := v.o.Mesh.Last()
 	if v.writes != nil && v.writes.Err() != nil {
-		v.o.Log.Info("the log is read again from where all was compared", "node", v.o.Node, "error", v.writes.Err())
+		v.o.Log.Info("decoding the WAL has failed, and restarts at the last LSN up to which rows were compared", "node", v.o.Node, "error", v.writes.Err())
 		v.undecodable = postgres.Is(v.writes.Err(), "42704")
 		if v.undecodable {
 			v.replicated.at = time.Time{} // the publication may have been dropped
@@ -93,7 +93,7 @@ func (v *Verifier) readOn(ctx context.Context) (now cut, err error) {
 	if err != nil || now.end == v.cut.end {
 		return now, err
 	}
-	return now, v.within(ctx, "its log is not decoded up to the present", func(ctx context.Context) error { return v.writes.Await(ctx, now.end) })
+	return now, v.within(ctx, "the node's WAL has not been decoded up to its current LSN", func(ctx context.Context) error { return v.writes.Await(ctx, now.end) })
 }
 
 // owe requests a full comparison of the tables whose written rows are unknown.
@@ -138,7 +138,7 @@ func (v *Verifier) open(ctx context.Context, obs topology.Observation) error {
 	i := slices.IndexFunc(n.Slots, func(s topology.Slot) bool { return s.Name == v.o.Slot })
 	switch {
 	case !n.Reachable:
-		return errors.New("the node cannot be read")
+		return errors.New("the node's server is unreachable")
 	case i < 0 || n.Slots[i].WALStatus == "lost":
 		return errors.New(noSlot(v.o.Slot))
 	}
@@ -152,7 +152,7 @@ func (v *Verifier) open(ctx context.Context, obs topology.Observation) error {
 	}
 	from, why := v.place(n.Identity, end)
 	if v.undecodable {
-		from, why = end, "what the node wrote meanwhile is older than one of its publications"
+		from, why = end, "the node's recent WAL cannot be decoded, because it is older than one of the publications"
 	}
 	v.contests.forget()
 	stream := wal.StreamOptions{Node: v.o.Node, Slot: v.o.Slot, Publications: v.publications, Format: format}
@@ -162,7 +162,7 @@ func (v *Verifier) open(ctx context.Context, obs topology.Observation) error {
 	}
 	v.writes, v.cut, v.compared, v.unfinished, v.undecodable = writes, cut{}, begins, false, false
 	if from != 0 && begins > from {
-		why = "what the node wrote meanwhile is not in its log any more"
+		why = "the WAL that the node has written since the last comparison is no longer retained"
 	}
 	if why != "" {
 		for table := range v.replicated.specs {
@@ -170,7 +170,7 @@ func (v *Verifier) open(ctx context.Context, obs topology.Observation) error {
 		}
 	}
 	v.save(func(s *Saved) { s.SystemID, s.Timeline, s.Place = n.Identity.SystemID, n.Identity.Timeline, begins })
-	v.o.Log.Debug("reads the node's writes", "node", v.o.Node, "from", begins, "slot", v.o.Slot)
+	v.o.Log.Debug("decoding the node's WAL for rows to compare", "node", v.o.Node, "from", begins, "slot", v.o.Slot)
 	return nil
 }
 
@@ -181,7 +181,7 @@ func (v *Verifier) place(id topology.Identity, end topology.LSN) (from topology.
 	defer v.mu.Unlock()
 	s := v.saved
 	if s.Place != 0 && (s.SystemID != id.SystemID || s.Timeline != id.Timeline || s.Place > end) {
-		return 0, "the node continues from another state"
+		return 0, "the node was restored, promoted or replaced since the last comparison"
 	}
 	return s.Place, ""
 }
@@ -194,7 +194,7 @@ func (v *Verifier) close(ctx context.Context) {
 	}
 	v.owe()
 	if err := v.writes.Close(context.WithoutCancel(ctx)); err != nil {
-		v.o.Log.Debug("the reader of the log did not end cleanly", "error", err)
+		v.o.Log.Debug("the WAL decoding session did not end cleanly", "error", err)
 	}
 	v.writes, v.stale = nil, false
 }

@@ -169,7 +169,7 @@ func (v *Verifier) Run(ctx context.Context) {
 		}
 		v.note(obstacle)
 		if obstacle != "" && obstacle != reported {
-			v.o.Log.Warn("not all rows are compared: tried again", "node", v.o.Node, "why", obstacle)
+			v.o.Log.Warn("cannot compare all written rows; will retry", "node", v.o.Node, "why", obstacle)
 		}
 		reported = obstacle
 		pause := v.o.Interval - time.Since(began)
@@ -208,7 +208,7 @@ func (v *Verifier) Behind() string {
 	case v.o.RowsPerSecond > 0 && s.Pending > 0:
 		return fmt.Sprintf("verification.max_rows_per_second is %d: raise it, or leave it out", v.o.RowsPerSecond)
 	}
-	return "it has not caught up with the written rows yet"
+	return "the comparison has not caught up with the written rows yet"
 }
 
 // Place returns the LSN from which the node's WAL is still needed; 0 if that is not known yet.

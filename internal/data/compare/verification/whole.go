@@ -124,7 +124,7 @@ func (w *Whole) Run(ctx context.Context) {
 			problem = err.Error()
 		}
 		if problem != "" && problem != reported {
-			w.o.Log.Warn("a whole table was not compared: tried again", "error", problem)
+			w.o.Log.Warn("cannot compare a whole table; will retry", "error", problem)
 		}
 		reported = problem
 	}

@@ -133,9 +133,9 @@ func unanswered(ask conflict.Question) error {
 	case "":
 		return nil
 	case conflict.AskTime:
-		return fmt.Errorf("nothing shows which is the later one; %s --prefer NODE", remedy)
+		return fmt.Errorf("it is unknown which row was written later; %s --prefer NODE", remedy)
 	default:
-		return fmt.Errorf("conflicts are left to you; %s --conflicts last_update_wins", remedy)
+		return fmt.Errorf("the conflict policy is stop; %s --conflicts last_update_wins", remedy)
 	}
 }
 

@@ -16,7 +16,7 @@ const namedKeys = 20
 
 func diverged(stuck []*Suspect) error {
 	fault := &topology.Fault{
-		Class: topology.Permanent, Code: "diverged", Hint: "make the named rows equal by hand, on each node alone (docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
+		Class: topology.Permanent, Code: "diverged", Hint: "make the named rows equal by hand, on each node without replicating the change (docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
 		Err: fmt.Errorf("%d rows differ between the survivors: %s", len(stuck), list(stuck)),
 	}
 	if i := slices.IndexFunc(stuck, func(s *Suspect) bool { return s.problem != nil }); i >= 0 {

@@ -204,7 +204,7 @@ func (s *Suspect) leftToStream(d conflict.Verdict) bool {
 }
 
 // errContested is why a row that several nodes have written is not repaired.
-var errContested = errors.New("several nodes have written it: choose by --source or --conflicts which version stays")
+var errContested = errors.New("several nodes have written this row: choose the version to keep with --source or --conflicts")
 
 // contested reports whether the versions of the row have different or unknown origins.
 func (s *Suspect) contested() bool {

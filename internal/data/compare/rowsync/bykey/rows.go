@@ -71,8 +71,8 @@ func DeletedByAuthors(nodes []string) (out []Deletion) {
 func Unstamped(holder, lost string, since time.Time, remedy string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "timestamps_gone", Node: holder, Hint: remedy,
-		Err: fmt.Errorf("%s has no commit timestamps from %s on, when the gap of %s begins: they are kept since track_commit_timestamp was last turned on, "+
-			"and not of rows that were frozen. Its rows would lose to older ones of others", holder, since.Format(time.RFC3339), lost),
+		Err: fmt.Errorf("%s has no commit timestamps as old as %s, when the missing transactions of %s begin, so its rows could lose to older versions "+
+			"on other nodes. PostgreSQL drops commit timestamps when rows are frozen or track_commit_timestamp is turned off", holder, since.Format(time.RFC3339), lost),
 	}
 }
 
@@ -188,7 +188,7 @@ func fitTogether(sets []RowSet) error {
 	seen := map[topology.TableName]bool{}
 	for _, set := range sets {
 		if seen[set.Table] || len(set.Deleted) > 0 || set.Fork != nil {
-			return fmt.Errorf("these rows of table %s cannot be compared together with others", set.Table)
+			return fmt.Errorf("the given rows of table %s need a comparison of their own: the table is listed twice, or has rules for deletions or diverged nodes", set.Table)
 		}
 		seen[set.Table] = true
 	}
@@ -302,7 +302,7 @@ func (v *Verifier) openSet(set RowSet, defined []*schema.Table) (*Compared, erro
 	if source := v.Policy.Source; source != "" && !slices.Contains(t.Names, source) {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "source_unknown", Node: source,
-			Err: fmt.Errorf("table %s is compared on %s", set.Table, strings.Join(t.Names, ", ")), Hint: "name one of these",
+			Err: fmt.Errorf("the source is not among the nodes on which table %s is compared: %s", set.Table, strings.Join(t.Names, ", ")), Hint: "name one of these as the source",
 		}
 	}
 	return t, nil
@@ -353,7 +353,7 @@ func (t *Compared) named(set RowSet) ([]*Suspect, error) {
 	named := map[string]bool{}
 	for i, k := range set.Keys {
 		if len(k) != len(t.On[0].Key) {
-			return nil, fmt.Errorf("table %s: a key of %d values for %d columns", t.Name, len(k), len(t.On[0].Key))
+			return nil, fmt.Errorf("table %s: a key has %d values, but the table's key has %d columns", t.Name, len(k), len(t.On[0].Key))
 		}
 		if id := schema.Spelling(t.On[0].Key, k).ID(); t.Whole || !named[id] {
 			s := &Suspect{Table: t, Key: k, Touch: &keyset.Row{}}

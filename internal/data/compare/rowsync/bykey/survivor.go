@@ -136,10 +136,10 @@ func (v *Verifier) open(name topology.TableName, columns []string, defined []*sc
 	t := &Compared{Name: name, report: VerifyTable{Table: name.String()}}
 	touched := v.Touched.Tables[name]
 	t.Whole = touched != nil && touched.Whole
-	stop := func(node, code, hint string) error {
+	stop := func(node, code, why, hint string) error {
 		return &topology.Fault{
 			Class: topology.Permanent, Code: code, Node: node, Hint: hint,
-			Err: fmt.Errorf("table %s cannot be compared", name),
+			Err: fmt.Errorf("table %s cannot be compared: %s", name, why),
 		}
 	}
 	for at, s := range v.Survivors {
@@ -148,14 +148,14 @@ func (v *Verifier) open(name topology.TableName, columns []string, defined []*sc
 		}
 		tab := defined[at]
 		if tab == nil {
-			return nil, stop(s.Node, "table_missing", "create the table as it is on the other nodes")
+			return nil, stop(s.Node, "table_missing", "it does not exist on this node", "create the table as it is on the other nodes")
 		}
 		key := tab.KeyOn(columns)
 		if t.Whole {
 			key = tab.RowOf(columns)
 		}
 		if key == nil {
-			return nil, stop(s.Node, "key_differs", "give the table the same primary key on every node")
+			return nil, stop(s.Node, "key_differs", "its key or its columns are different on this node", "give the table the same primary key on every node")
 		}
 		t.On = append(t.On, &Replica{Survivor: s, Tab: tab, Key: key})
 		t.Names = append(t.Names, s.Node)
@@ -233,7 +233,7 @@ func (s *Survivor) useOrigin(ctx context.Context, author string) error {
 	if inUse(err) {
 		return &topology.Fault{
 			Class: topology.Conflict, Code: "lock_held", Node: s.Node, Err: err,
-			Hint: "another verification repairs the node; observe again",
+			Hint: "another comparison is repairing rows on this node; try again when it has ended",
 		}
 	}
 	if err != nil {
@@ -274,7 +274,7 @@ func (s *Survivor) createOrigin(ctx context.Context, name []byte) error {
 WHERE pg_catalog.pg_replication_origin_oid($1) IS NULL`, name)
 	var pg *pgconn.PgError
 	if err != nil && (!errors.As(err, &pg) || (pg.Code != "42710" && pg.Code != "23505")) {
-		return s.Wrap(fmt.Errorf("create the repair origin: %w", err))
+		return s.Wrap(fmt.Errorf("create the replication origin for repairs: %w", err))
 	}
 	// Read the origins again: the new origin's ID is needed to attribute the rows written under it.
 	return s.readAuthors(ctx)

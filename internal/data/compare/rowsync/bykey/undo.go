@@ -172,7 +172,7 @@ func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) e
 	}
 	if i := slices.IndexFunc(like.Compared, func(c string) bool { return !slices.Contains(t.Columns, c) }); i >= 0 {
 		for _, u := range rows {
-			u.State, u.Problem = UndoRefused, fmt.Errorf("not all nodes have column %q any more, so nothing shows whether the row was written since", like.Compared[i])
+			u.State, u.Problem = UndoRefused, fmt.Errorf("column %q no longer exists on all nodes, so it is unknown whether the row has changed since the repair", like.Compared[i])
 		}
 		return nil
 	}
@@ -232,7 +232,7 @@ func (v *Verifier) keepMoved(ctx context.Context, t *Compared, rows []*undoing) 
 	}
 	for i, u := range moved {
 		if old[i].missing() {
-			u.State, u.Problem = UndoRefused, errors.New("it stays until the row that it was before the merge is restored")
+			u.State, u.Problem = UndoRefused, errors.New("this row was rewritten when two duplicates were merged, and is removed only after its earlier version has been restored")
 		}
 	}
 	return nil

@@ -159,7 +159,7 @@ func (w *Writes) measureBacklog(ctx context.Context) error {
 	asked := time.Now()
 	got, err := db.Query(ctx, w.conn, `SELECT pg_catalog.pg_current_wal_flush_lsn()`)
 	if err != nil {
-		return fmt.Errorf("the end of the log of %s: %w", w.node, err)
+		return fmt.Errorf("read the current WAL position of %s: %w", w.node, err)
 	}
 	if time.Since(asked) < near {
 		w.stream.Narrow()
@@ -205,7 +205,7 @@ func (w *Writes) Await(ctx context.Context, until topology.LSN) error {
 		case passed >= until || err != nil:
 			return err
 		case ctx.Err() != nil:
-			return fmt.Errorf("the log was read up to %s of %s: %w", passed, until, context.Cause(ctx))
+			return fmt.Errorf("the WAL was decoded only up to %s, but is needed up to %s: %w", passed, until, context.Cause(ctx))
 		}
 		select {
 		case <-moved:
