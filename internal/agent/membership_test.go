@@ -139,7 +139,7 @@ func TestRebuildDropsOldSlots(t *testing.T) {
 	if pgtest.Value[bool](c.Lab, "n2", `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1)`, old) {
 		t.Errorf("slot %s is left", old)
 	}
-	c.shows(`slot "of_somebody" has no reader`)
+	c.shows(`slot "of_somebody" is inactive`)
 	c.ran("rebuild", api.RecoveryVerified, true)
 	c.rejoined("n1")
 }

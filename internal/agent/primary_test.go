@@ -122,7 +122,7 @@ func primaryMoves(t *testing.T, opts localpg.Options) {
 	c.Exec(next, increment)
 	c.Mesh.Link(next, "n1").Cut()
 	c.Must(c.Mesh.Node("n1").Start(c.Context()))
-	c.fails("n1", "/writable", "it is catching up: n1 has not applied")
+	c.fails("n1", "/writable", "it is catching up: n1 has not yet applied")
 	c.Must(c.Mesh.Link(next, "n1").Heal())
 	c.passes("n1", "/writable")
 	if n := c.counter("n1"); n != 21 {
