@@ -19,7 +19,7 @@ func TestValueOfASchemaChangeMakesNoRowYounger(t *testing.T) {
 		p.exec("n2", `insert into product values (1, 'earlier', 1)`)
 		p.exec("n1", `insert into product values (1, 'later', 100)`)
 		passed := 0
-		p.compare(Options{Repair: true, Strict: true, Barrier: func(context.Context) error {
+		p.compare(Options{Repair: true, Winner: ByEvidence{Strict: true}, Barrier: func(context.Context) error {
 			passed++
 			if passed == barrier {
 				p.exec("n2", fmt.Sprintf(`select pg_replication_origin_create(%s)`, origin))
