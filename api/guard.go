@@ -180,15 +180,15 @@ func change[In, Out any](a authorizer, do func(*http.Request, In) (Out, error)) 
 
 func readBody(w http.ResponseWriter, r *http.Request, into any) error {
 	if t, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || t != "application/json" {
-		return fmt.Errorf("the content type is %q: use application/json", r.Header.Get("Content-Type"))
+		return fmt.Errorf("the request's content type is %q: use application/json", r.Header.Get("Content-Type"))
 	}
 	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(into); err != nil {
-		return fmt.Errorf("the body cannot be read: %w", err)
+		return fmt.Errorf("the request body cannot be read: %w", err)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return errors.New("the body has more than one JSON object")
+		return errors.New("the request body has more than one JSON object")
 	}
 	return nil
 }

@@ -117,12 +117,12 @@ func wanted(r *http.Request, now time.Time) (request, error) {
 		patterns = append(patterns, strings.Split(list, ",")...)
 	}
 	if len(patterns) > maxPatterns {
-		return out, fmt.Errorf("kinds: %d patterns: at most %d are allowed", len(patterns), maxPatterns)
+		return out, fmt.Errorf("the parameter kinds has %d patterns: at most %d are allowed", len(patterns), maxPatterns)
 	}
 	for _, p := range patterns {
 		f := events.Filter{Kinds: p}
 		if p == "" {
-			return out, fmt.Errorf("kinds %q: a pattern is empty", strings.Join(patterns, ","))
+			return out, fmt.Errorf("the parameter kinds=%q has an empty pattern: remove the extra comma, or omit the parameter", strings.Join(patterns, ","))
 		}
 		if err := f.Check(); err != nil {
 			return out, fmt.Errorf("kinds: %w", err)

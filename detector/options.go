@@ -174,18 +174,18 @@ func (t Timing) withDefaults() Timing {
 // validate returns the first thing that makes the options unusable.
 func (o Options) validate() error {
 	if o.Gossip == nil || o.Log == nil {
-		return fmt.Errorf("detector: options lack a gossip or a log")
+		return fmt.Errorf("detector: the options Gossip and Log must both be set")
 	}
 	voters := slices.Concat(o.Members, o.Rules.Witnesses)
 	if !slices.Contains(voters, o.Self) {
-		return fmt.Errorf("detector: %q is not one of the members %v", o.Self, voters)
+		return fmt.Errorf("detector: this agent's name %q is not one of the members %v", o.Self, voters)
 	}
 	for i, m := range voters {
 		if slices.Contains(voters[:i], m) {
 			return fmt.Errorf("detector: member %q is named twice", m)
 		}
 		if i < len(o.Members) && o.Probers[m] == nil {
-			return fmt.Errorf("detector: there is no prober for member %q", m)
+			return fmt.Errorf("detector: the option Probers has no entry for member %q, so its server cannot be checked", m)
 		}
 	}
 	r, t := o.Rules.withDefaults(), o.Timing.withDefaults()
@@ -195,7 +195,7 @@ func (o Options) validate() error {
 	// A probe that times out refreshes its evidence only after the timeout;
 	// were the evidence to expire sooner, a slow server would have none.
 	if r.EvidenceTTL <= t.ProbeInterval+t.ProbeTimeout {
-		return fmt.Errorf("detector: evidence expires after %s, before a slow probe can refresh it (%s): raise the evidence's time to live or lower the probe's times",
+		return fmt.Errorf("detector: a probe's result expires after %s, but the next one may take %s: raise evidence_ttl, or lower probe_interval or probe_timeout",
 			r.EvidenceTTL, t.ProbeInterval+t.ProbeTimeout)
 	}
 	return nil

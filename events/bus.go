@@ -75,9 +75,9 @@ func (f Filter) Check() error {
 	for i, t := range tokens {
 		switch {
 		case t == "":
-			return fmt.Errorf("pattern %q of event kinds has an empty token", f.Kinds)
+			return fmt.Errorf("pattern %q of event kinds has an empty part before or after a dot", f.Kinds)
 		case t == ">" && i != len(tokens)-1:
-			return fmt.Errorf("pattern %q of event kinds has > before its end", f.Kinds)
+			return fmt.Errorf("pattern %q of event kinds has the wildcard > before its end: it is allowed only as the last part", f.Kinds)
 		case t != "*" && t != ">" && !isToken(t):
 			return fmt.Errorf("pattern %q of event kinds: %q is not a valid token (a-z, 0-9, - and _)", f.Kinds, t)
 		}

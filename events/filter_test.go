@@ -40,8 +40,8 @@ func TestFilterMatches(t *testing.T) {
 
 func TestFilterCheckNamesTheMistake(t *testing.T) {
 	for pattern, want := range map[string]string{
-		"node..failed": "empty token",
-		".":            "empty token",
+		"node..failed": "empty part",
+		".":            "empty part",
 		"node.>.x":     "> before its end",
 		"node.f*":      "is not a valid token",
 		"node. failed": "is not a valid token",

@@ -76,7 +76,7 @@ func EntryFrom(e events.Event) (Entry, error) {
 		return entry, fmt.Errorf("event %s is not a journal entry", e.Kind())
 	}
 	if err := json.Unmarshal(e.Data, &entry); err != nil {
-		return entry, fmt.Errorf("data of event %s: %w", e.ID, err)
+		return entry, fmt.Errorf("cannot decode the data of event %s: %w", e.ID, err)
 	}
 	return entry, nil
 }

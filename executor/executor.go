@@ -128,7 +128,7 @@ type Executor struct {
 // the middle of a recovery.
 func New(cfg Config) (*Executor, error) {
 	if cfg.Agent == "" || cfg.Replanner == nil || cfg.Publisher == nil {
-		return nil, errors.New("executor: agent, replanner and publisher must be given")
+		return nil, errors.New("executor: the options Agent, Replanner and Publisher must be set")
 	}
 	deadlines := DefaultDeadlines()
 	for k := range deadlines {

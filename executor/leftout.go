@@ -50,7 +50,7 @@ func Unverified(left []events.LeftOut) error {
 	}
 	return &topology.Fault{
 		Code: left[0].Reason, Node: left[0].Node, Hint: left[0].Remedy,
-		Err: fmt.Errorf("the recovery is not verified: %w", errors.New(strings.Join(why, "; "))),
+		Err: fmt.Errorf("the recovery could not be verified on every node: %w", errors.New(strings.Join(why, "; "))),
 	}
 }
 
@@ -73,7 +73,7 @@ func (r *run) announceResult(data events.Verified, what ...string) {
 func Settled(agent string, at time.Time, p planner.Plan, last events.Event) (events.Event, error) {
 	var data events.Verified
 	if err := json.Unmarshal(last.Data, &data); err != nil {
-		return events.Event{}, fmt.Errorf("data of event %s: %w", last.ID, err)
+		return events.Event{}, fmt.Errorf("cannot decode the data of event %s: %w", last.ID, err)
 	}
 	data.Survivors, data.Watermark, data.Unsent = p.Survivors, p.Watermark, p.Unsent
 	data.Remaining, data.Uncompared, data.Conflicts = nil, nil, nil

@@ -15,7 +15,7 @@ const FigureSuperseded = "rows_superseded"
 // tables, so they have no deadlines except those in cfg. No Replanner is needed.
 func NewOnce(cfg Config) (*Executor, error) {
 	if cfg.Agent == "" || cfg.Publisher == nil {
-		return nil, errors.New("executor: agent and publisher must be given")
+		return nil, errors.New("executor: the options Agent and Publisher must be set")
 	}
 	return &Executor{cfg: cfg.complete(), oneTry: true}, nil
 }

@@ -262,7 +262,7 @@ func (r *run) adoptNewPlan() {
 		if r.rounds >= maxRounds {
 			o.State = StepFailed
 			o.Err = topology.Faultf(topology.Transient, CodeNotFenced,
-				"the plan was remade %d times, and each time another node was still replicating from the failed node", r.rounds)
+				"the recovery plan was remade %d times, and each time another node was still replicating from the failed node", r.rounds)
 			r.out[s.ID] = o
 		}
 	}

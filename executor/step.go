@@ -61,7 +61,7 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	}
 	done, evidence, err := h.Check(ctx, p, s)
 	if err != nil {
-		return "", Result{}, fmt.Errorf("check whether the step is already done: %w", err)
+		return "", Result{}, fmt.Errorf("cannot check whether the step is already done: %w", err)
 	}
 	if done {
 		return StepAlready, Result{Evidence: evidence}, nil
@@ -86,7 +86,7 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	done, evidence, err = h.Check(ctx, p, s)
 	switch {
 	case err != nil:
-		return "", res, fmt.Errorf("check the result of the step: %w", err)
+		return "", res, fmt.Errorf("cannot check the result of the step: %w", err)
 	case !done:
 		return "", res, &topology.Fault{
 			Class: topology.Transient, Code: CodeNotDone, Node: s.Node,

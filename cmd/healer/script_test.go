@@ -177,7 +177,7 @@ func (s source) Maintenance(_ context.Context, r api.MaintenanceRequest) (contro
 func (s source) Steer(_ context.Context, verb api.Verb, r api.SteerRequest) (control.Entry, string, error) {
 	if r.Recovery == "nonesuch" {
 		return control.Entry{}, "", &topology.Fault{
-			Code: "recovery_unknown", Hint: "see `healer recovery history`", Err: fmt.Errorf("no recovery %q is planned or under way", r.Recovery),
+			Code: "recovery_unknown", Hint: "see `healer recovery history`", Err: fmt.Errorf("no recovery with the ID %q is planned or under way", r.Recovery),
 		}
 	}
 	words := []string{string(verb)}

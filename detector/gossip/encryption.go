@@ -125,7 +125,7 @@ func (d *dialed) Read(b []byte) (int, error) {
 		var why Reason
 		d.in, why, d.err = d.keys.stream(d.Conn, d.label)
 		if why != "" {
-			d.err = fmt.Errorf("the other agent's response was rejected: %s", why)
+			d.err = fmt.Errorf("this agent rejected the other agent's gossip response: %s", why)
 		}
 	})
 	if d.err != nil {

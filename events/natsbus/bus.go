@@ -87,7 +87,7 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		o.Name = "healer-" + o.Agent
 	}
 	if o.Dir == "" || o.Replicas < 1 {
-		return nil, &topology.Fault{Code: "nats_options", Node: o.Agent, Err: errors.New("the bus needs a directory and at least one replica")}
+		return nil, &topology.Fault{Code: "nats_options", Node: o.Agent, Err: errors.New("the event bus needs a directory for its outbox, and at least one replica of the NATS stream")}
 	}
 	box, err := outbox.Open(o.Dir, outbox.Limits{Messages: o.MaxEvents, Bytes: o.MaxBytes}, log)
 	if err != nil {
@@ -136,7 +136,7 @@ func (b *Bus) Publish(e events.Event) error {
 		return err
 	}
 	if e.Cluster != b.cluster {
-		return fmt.Errorf("event of cluster %q on the bus of cluster %q", e.Cluster, b.cluster)
+		return fmt.Errorf("cannot publish an event of cluster %q on the event bus of cluster %q", e.Cluster, b.cluster)
 	}
 	m := outbox.Message{ID: e.ID, Subject: events.Subject(e.Cluster, e.Kind()), At: time.Now(), Body: raw}
 	_, err = b.box.Append(m)

@@ -85,7 +85,7 @@ func dial(ctx context.Context, o DialOptions, up func()) (*Client, error) {
 	if err != nil {
 		return nil, &topology.Fault{
 			Code: "nats_connect", Hint: "correct nats.url and its credentials",
-			Err: fmt.Errorf("connect to NATS %v: %w", o.URLs, err),
+			Err: fmt.Errorf("cannot connect to NATS %v: %w", o.URLs, err),
 		}
 	}
 	c.nc = nc

@@ -140,7 +140,7 @@ func (o ServerOptions) start(ctx context.Context, auth *authenticator) (*instanc
 		select {
 		case msg := <-log.fatal:
 			s.stop()
-			err := fmt.Errorf("NATS server does not start: %s", msg)
+			err := fmt.Errorf("the embedded NATS server does not start: %s", msg)
 			if cause, ok := strings.CutPrefix(msg, "Can't start JetStream: "); ok {
 				err = fmt.Errorf("%w: %s", errStore, cause)
 			}
@@ -196,7 +196,7 @@ func (s *instance) stop() {
 func (o ServerOptions) serverOptions(auth *authenticator) (*server.Options, error) {
 	if o.Node == "" || o.Cluster == "" || o.StoreDir == "" {
 		return nil, o.fault("nats_options", "set the node's name, the cluster's name and the data directory",
-			errors.New("embedded NATS server without a name, a cluster or a directory"))
+			errors.New("cannot start the embedded NATS server without a node name, a cluster name and a data directory"))
 	}
 	host, port, err := splitAddress(o.Client)
 	if err != nil {
@@ -212,7 +212,7 @@ func (o ServerOptions) serverOptions(auth *authenticator) (*server.Options, erro
 	token, err := auth.configure(opts)
 	if err != nil {
 		return nil, o.fault("nats_access", "put the same tokens on all hosts into the files of `nats.token_file` and `nats.reader_token_file`, "+
-			"readable only by the agent's user; `openssl rand -hex 32` generates a token", fmt.Errorf("the tokens of NATS: %w", err))
+			"readable only by the agent's user; `openssl rand -hex 32` generates a token", fmt.Errorf("cannot load the NATS access tokens: %w", err))
 	}
 	if len(o.Routes) == 0 {
 		return opts, nil

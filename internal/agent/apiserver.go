@@ -55,7 +55,7 @@ func tokenIn(key, file string) (api.TokenSource, error) {
 	}
 	if _, err := read(); err != nil {
 		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: "api_token", Err: fmt.Errorf("read the API token: %w", err),
+			Class: topology.Permanent, Code: "api_token", Err: fmt.Errorf("cannot read the API token: %w", err),
 			Hint: "write a token into the file that `" + key + "` names, and make it readable only by the agent's user; `healer secure` creates one",
 		}
 	}
@@ -87,7 +87,7 @@ func (a *Agent) certificate(endpoint string, f tlsfile.Files) (*tlsfile.Source, 
 	src, err := tlsfile.Open(f)
 	if err != nil {
 		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: endpoint + "_tls", Err: fmt.Errorf("load the TLS files for %s: %w", endpoint, err),
+			Class: topology.Permanent, Code: endpoint + "_tls", Err: fmt.Errorf("cannot load the TLS files for %s: %w", endpoint, err),
 			Hint: "check the files under `" + endpoint + ".tls`: they must be in PEM format, and the key must be readable only by the agent's user",
 		}
 	}

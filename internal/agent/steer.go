@@ -254,7 +254,7 @@ func of(node string) string {
 func unknownRecovery(id string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "recovery_unknown", Hint: "see `healer status` and `healer recovery history` for the ids",
-		Err: fmt.Errorf("no recovery %q is planned or under way", id),
+		Err: fmt.Errorf("no recovery with the ID %q is planned or under way", id),
 	}
 }
 

@@ -180,7 +180,7 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 	}
 	d.Overlaps = f.overlaps
 	if f.overlaps && (config.Commit(f.commit) != config.CommitQuorum || f.writers == "all" || f.absences || f.lasting != 0) {
-		errs = append(errs, errors.New("--overlaps: add --primary and --commit quorum, and leave out --writers all, --absences and --lasting"))
+		errs = append(errs, errors.New("--overlaps requires --primary and --commit quorum, and cannot be used with --writers all, --absences or --lasting"))
 	}
 	errs = slices.Concat(errs, f.keys(&d), f.unattended(&d))
 	d.Plot, d.Verify, d.Failovers, d.Stalls = f.plot, f.verify, f.failovers, f.stalls
@@ -192,13 +192,13 @@ func (f soakFlags) keys(d *scenario.Drawing) (errs []error) {
 	if f.writers != bothWriters {
 		d.Writers = f.writers
 		if !f.primary || f.writers != "all" && f.writers != "primary" {
-			errs = append(errs, fmt.Errorf("--writers %q: use all, primary or both, with --primary", f.writers))
+			errs = append(errs, fmt.Errorf("--writers %q: the value must be all, primary or both, and the option requires --primary", f.writers))
 		}
 	}
 	if commit := config.Commit(f.commit); commit != config.CommitLocal {
 		d.Commit = f.commit
 		if !f.primary || commit != config.CommitQuorum {
-			errs = append(errs, fmt.Errorf("--commit %q: use local or quorum, with --primary", f.commit))
+			errs = append(errs, fmt.Errorf("--commit %q: the value must be local or quorum, and quorum requires --primary", f.commit))
 		}
 	}
 	return errs
@@ -211,7 +211,7 @@ func (f soakFlags) unattended(d *scenario.Drawing) (errs []error) {
 		errs = append(errs, errors.New("--absences, --lasting: add --primary"))
 	}
 	if f.lasting != 0 && (f.every < 30*time.Second || f.lasting < f.every || f.lasting > 12*time.Hour) {
-		errs = append(errs, fmt.Errorf("--lasting %s, --every %s: --lasting must be at most 12h, and --every between 30s and --lasting", f.lasting, f.every))
+		errs = append(errs, fmt.Errorf("--lasting %s, --every %s: --lasting must be at most 12h, and --every must be at least 30s and no longer than --lasting", f.lasting, f.every))
 	}
 	return errs
 }
@@ -250,7 +250,7 @@ func (f soakFlags) program() (string, error) {
 	}
 	path, err := exec.LookPath(f.agent)
 	if err != nil {
-		return "", fmt.Errorf("--agent %q: name a healer executable: %w", f.agent, err)
+		return "", fmt.Errorf("--agent %q: give the path of a healer executable: %w", f.agent, err)
 	}
 	return filepath.Abs(path)
 }
@@ -410,7 +410,7 @@ func (f soakFlags) replay(cmd *cobra.Command, s *scenario.Scenario, times int) e
 			return err
 		}
 		if l.Trouble != "" {
-			return fmt.Errorf("%s could not be evaluated: %s", s.Name, l.Trouble)
+			return fmt.Errorf("the run of scenario %s could not be evaluated: %s", s.Name, l.Trouble)
 		}
 		broken = append(broken, l.Violations...)
 	}

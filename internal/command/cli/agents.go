@@ -47,7 +47,7 @@ func (a App) agents(cmd *cobra.Command, file, node, addr string) ([]answer, erro
 			return []answer{{Node: w.Name, API: w.API}}, nil
 		}
 		return nil, &hinted{
-			code: exitUsage, err: fmt.Errorf("%s has no node %s", file, quote(node)),
+			code: exitUsage, err: fmt.Errorf("configuration file %s has no node %s", file, quote(node)),
 			hint: "its nodes are " + strings.Join(c.Names(), ", "),
 		}
 	}

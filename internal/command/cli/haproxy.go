@@ -94,7 +94,7 @@ func checkHAProxyFlags(h haproxy.Config, servers map[string]string) error {
 	}
 	switch {
 	case h.Primary == h.Writable:
-		return fmt.Errorf("--primary and --writable are both %s", quote(h.Primary))
+		return fmt.Errorf("--primary and --writable are both %s: give two different addresses", quote(h.Primary))
 	case !regexp.MustCompile(`^([0-9]{1,15}|[0-9]{1,6}[kMGT]B)?$`).MatchString(h.Lag):
 		return fmt.Errorf("--lag %s is not a size: write bytes, or a number with kB, MB, GB or TB", quote(h.Lag))
 	case !regexp.MustCompile(`^(\w[\w.-]*(:\w[\w.-]*)?)?$`).MatchString(h.User):
@@ -119,7 +119,7 @@ func serversOf(c *config.Config, given map[string]string) (out []haproxy.Server,
 			s.Postgres, err = addressIn(n.DSN)
 			if err != nil {
 				return nil, &hinted{
-					code: exitError, err: fmt.Errorf("the dsn of %s: %w", n.Name, err),
+					code: exitError, err: fmt.Errorf("cannot take an address for HAProxy from the dsn of %s: %w", n.Name, err),
 					hint: "give the address that leads to the node's writable server: --server " + n.Name + "=HOST:PORT",
 				}
 			}
@@ -143,11 +143,11 @@ func addressIn(dsn string) (string, error) {
 	case err != nil:
 		return "", err
 	case len(hosts) > 1:
-		return "", fmt.Errorf("it lists %d hosts, and HAProxy cannot tell which is the standby", len(hosts))
+		return "", fmt.Errorf("the dsn lists %d hosts, and HAProxy cannot tell which is the standby", len(hosts))
 	}
 	host := cmp.Or(hosts[0].Addr, hosts[0].Name)
 	if strings.HasPrefix(host, "/") || strings.HasPrefix(host, "@") {
-		return "", fmt.Errorf("%s is a Unix socket", quote(host))
+		return "", fmt.Errorf("host %s is a Unix socket, not a TCP address", quote(host))
 	}
 	return net.JoinHostPort(host, strconv.Itoa(int(hosts[0].Port))), nil
 }

@@ -54,7 +54,7 @@ Exits 0 if the agent passes the check, 1 if not, 64 on wrong usage.`),
 			fmt.Fprintln(cmd.OutOrStdout(), said)
 		}
 		if err != nil {
-			return Hint(fmt.Errorf("the agent at %s: %s", agents[0].API, reason(err)), "see `healer status` and the agent's log")
+			return Hint(fmt.Errorf("the health check of the agent at %s failed: %s", agents[0].API, reason(err)), "see `healer status` and the agent's log")
 		}
 		return nil
 	}

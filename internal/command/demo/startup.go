@@ -147,7 +147,7 @@ func (r *run) startWorkload(ctx context.Context) (string, error) {
 	err := poll(ctx, func(context.Context) error {
 		for _, s := range r.work.Stats() {
 			if s.Transactions < 100 {
-				return fmt.Errorf("%s has %d of 100 transactions", s.Node, s.Transactions)
+				return fmt.Errorf("the workload on %s has run only %d of the 100 transactions needed", s.Node, s.Transactions)
 			}
 		}
 		return nil

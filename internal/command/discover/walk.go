@@ -169,7 +169,7 @@ func (w *walk) unreached(n *node, sub subscription, dsn conninfo.Params, err err
 	}
 	return &topology.Fault{
 		Code: "node_unreadable", Hint: hint,
-		Err: fmt.Errorf("%s, from which subscription %s on %s reads, cannot be read: %s", address(dsn), sub.Name, n.where(), plain(err)),
+		Err: fmt.Errorf("cannot query the server at %s, the publisher of subscription %s on %s: %s", address(dsn), sub.Name, n.where(), plain(err)),
 	}
 }
 

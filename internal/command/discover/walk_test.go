@@ -164,7 +164,7 @@ func TestRefused(t *testing.T) {
 		{"nobody there", world{}, nil, "connection refused", ""},
 		{
 			"a peer is away", func() world { w := meshOf("a", "b", "c"); delete(w, "c:5432"); return w }(), nil,
-			"c:5432/app, from which subscription on_a_of_c on a:5432/app reads, cannot be read: connection refused", "--ignore on_a_of_c",
+			"cannot query the server at c:5432/app, the publisher of subscription on_a_of_c on a:5432/app: connection refused", "--ignore on_a_of_c",
 		},
 		{
 			"not allowed", meshOf("a", "b").change("b", func(s *server) { s.Readable, s.Subscribes = false, true }), nil,

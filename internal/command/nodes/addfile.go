@@ -35,7 +35,7 @@ func (c *common) withNode(cmd *cobra.Command, name, given string) (f grownFile, 
 		return f, nil
 	}
 	if given == "" {
-		return f, cli.Usage(cmd, fmt.Errorf("%s is not in %s: name its server with --dsn, such as --dsn host=10.0.0.4", name, *c.file))
+		return f, cli.Usage(cmd, fmt.Errorf("node %s is not in %s: name its server with --dsn, such as --dsn host=10.0.0.4", name, *c.file))
 	}
 	dsn, at, err := dsnLike(f.cfg.Nodes[0].DSN, given)
 	if err != nil {
@@ -45,7 +45,7 @@ func (c *common) withNode(cmd *cobra.Command, name, given string) (f grownFile, 
 		f.path, f.entry = *c.file, entryOf(f.cfg, name, dsn, at.Host)
 		err = f.insert(c.check)
 	} else if was, _ := postgres.CheckDSN(old.DSN); was != at {
-		err = cli.Hint(fmt.Errorf("according to %s, %s is at %s, not at %s", *c.file, name, was, at), "choose another name, or correct the file")
+		err = cli.Hint(fmt.Errorf("according to %s, node %s is at %s, not at %s", *c.file, name, was, at), "choose another name, or correct the file")
 	}
 	return f, err
 }

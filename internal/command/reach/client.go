@@ -35,7 +35,7 @@ func (f Files) Client(secure bool) (*http.Client, error) {
 		src, err := tlsfile.Open(files)
 		if err != nil {
 			return nil, &topology.Fault{
-				Class: topology.Permanent, Code: "api_tls", Err: fmt.Errorf("TLS to the agents: %w", err),
+				Class: topology.Permanent, Code: "api_tls", Err: fmt.Errorf("cannot load the TLS files for connecting to the agents: %w", err),
 				Hint: "name files that this user can read: api.tls in the configuration file, or --ca-file, --cert-file and --key-file",
 			}
 		}

@@ -98,7 +98,7 @@ func (o order) check(m *cluster) error {
 		switch {
 		case p.node == "":
 		case p.node == o.failed:
-			return fmt.Errorf("--%s %s: that is the lost node", p.flag, p.node)
+			return fmt.Errorf("--%s %s: that is the lost node; name a surviving node", p.flag, p.node)
 		default:
 			if err := m.known(p.flag, p.node); err != nil {
 				return err

@@ -151,7 +151,7 @@ func (m *observed) carryOut(ctx context.Context, all []thing) error {
 			}
 		}
 		if err := m.remove(ctx, t); err != nil {
-			return fmt.Errorf("%s %s on %s: %w", t.Kind, t.Name, t.Node, err)
+			return fmt.Errorf("cannot remove %s %s on %s: %w", t.Kind, t.Name, t.Node, err)
 		}
 	}
 	return nil

@@ -151,7 +151,7 @@ func (b *Box) Append(m Message) (bool, error) {
 		return false, fmt.Errorf("%w: %d messages are pending", ErrFull, len(b.pending))
 	}
 	if used := b.used(); used+int64(len(raw)) > b.limits.Bytes {
-		return false, fmt.Errorf("%w: its files have %d of %d bytes", ErrFull, used, b.limits.Bytes)
+		return false, fmt.Errorf("%w: its files use %d of the %d bytes allowed", ErrFull, used, b.limits.Bytes)
 	}
 	seg, err := b.active(len(raw))
 	if err != nil {
@@ -238,7 +238,7 @@ func (b *Box) Read(e Entry) (Message, error) {
 		err = errTorn
 	}
 	if err != nil {
-		return Message{}, fmt.Errorf("outbox file %s at %d: %w", e.seg.path, e.off, err)
+		return Message{}, fmt.Errorf("cannot read an event from outbox file %s at offset %d: %w", e.seg.path, e.off, err)
 	}
 	return f.msg, nil
 }

@@ -46,7 +46,7 @@ FROM (
 ) w WHERE w.id IN (%s) LIMIT %d`
 	got, err := db.Query(ctx, s.conn, fmt.Sprintf(query, doubtRange, db.OidList(s.originIDs), n))
 	if err != nil {
-		return false, s.wrap(fmt.Errorf("look for the last transaction of %s: %w", s.Target.Origin, err))
+		return false, s.wrap(fmt.Errorf("cannot look for the last transaction of %s: %w", s.Target.Origin, err))
 	}
 	if len(got) == 0 {
 		return false, s.unproven(ctx)
@@ -75,7 +75,7 @@ func (s *Session) unproven(ctx context.Context) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: s.Target.Node,
-		Err: fmt.Errorf("cannot tell whether transaction %s of %s was committed here: no commit from that node is among the last %d transactions",
+		Err: fmt.Errorf("cannot tell whether transaction %s of %s was committed on this node: none of its last %d transactions came from that origin",
 			s.progress, s.Target.Origin, doubtRange),
 		Hint: "compare the rows of the surviving nodes by hand",
 	}
@@ -98,7 +98,7 @@ CROSS JOIN LATERAL (
 LEFT JOIN LATERAL pg_catalog.generate_series(c.id + 1, m.next - 1) AS a(id) ON true`
 	got, err := db.Query(ctx, s.conn, fmt.Sprintf(query, doubtRange, db.OidList(s.originIDs)))
 	if err != nil {
-		return false, s.wrap(fmt.Errorf("check which transactions of %s were committed: %w", s.Target.Origin, err))
+		return false, s.wrap(fmt.Errorf("cannot check which transactions of %s were committed: %w", s.Target.Origin, err))
 	}
 	return db.IsTrue(got[0][0]) && db.IsTrue(got[0][1]), nil
 }

@@ -97,7 +97,7 @@ func (s *Session) acquire(ctx context.Context) (err error) {
 	settings, taken, origins := got[0], got[1], got[2]
 	switch {
 	case settings.Err != nil:
-		return s.wrap(fmt.Errorf("apply the session settings: %w", settings.Err))
+		return s.wrap(fmt.Errorf("cannot apply the session settings: %w", settings.Err))
 	case taken.Err != nil:
 		return s.originFault(taken.Err)
 	case taken.Rows[0][0] == nil:
@@ -117,7 +117,7 @@ func (s *Session) acquire(ctx context.Context) (err error) {
 // Conflict and code "lock_held".
 func KeepOut(ctx context.Context, conn *pgconn.PgConn, node, origin string) error {
 	if _, err := db.Query(ctx, conn, `SELECT pg_catalog.set_config('application_name', $1, false)`, []byte(topology.RejoinSession)); err != nil {
-		return fmt.Errorf("%s: take the recovery lock: %w", node, err)
+		return fmt.Errorf("%s: cannot take the recovery lock: %w", node, err)
 	}
 	return lock(ctx, conn, "pg_try_advisory_lock_shared", node, origin)
 }
@@ -126,7 +126,7 @@ func KeepOut(ctx context.Context, conn *pgconn.PgConn, node, origin string) erro
 // never takes the lock there, so it serves to let only one agent at a time bring the node back.
 func TakeBack(ctx context.Context, conn *pgconn.PgConn, node string) error {
 	if _, err := db.Query(ctx, conn, `SELECT pg_catalog.set_config('application_name', $1, false)`, []byte(topology.RejoinSession)); err != nil {
-		return fmt.Errorf("%s: take the recovery lock: %w", node, err)
+		return fmt.Errorf("%s: cannot take the recovery lock: %w", node, err)
 	}
 	return lock(ctx, conn, "pg_try_advisory_lock", node, node)
 }
@@ -134,7 +134,7 @@ func TakeBack(ctx context.Context, conn *pgconn.PgConn, node string) error {
 func lock(ctx context.Context, conn *pgconn.PgConn, by, node, origin string) error {
 	got, err := db.Query(ctx, conn, `SELECT pg_catalog.`+by+`($1)`, strconv.AppendInt(nil, topology.RecoveryLock(origin), 10))
 	if err != nil {
-		return fmt.Errorf("%s: take the recovery lock: %w", node, err)
+		return fmt.Errorf("%s: cannot take the recovery lock: %w", node, err)
 	}
 	if !db.IsTrue(got[0][0]) {
 		return lockedByOther(node, origin)
@@ -313,7 +313,7 @@ COMMIT;
 %s`, to, db.Timestamp(micros), progressSQL(true))
 	results, err := s.conn.Exec(ctx, sql).ReadAll()
 	if err != nil {
-		return s.wrap(fmt.Errorf("advance the replication origin to %s: %w", to, err))
+		return s.wrap(fmt.Errorf("cannot advance the replication origin to %s: %w", to, err))
 	}
 	got, err := topology.ParseLSN(string(results[len(results)-1].Rows[0][0]))
 	if err != nil {
@@ -343,7 +343,7 @@ SELECT pg_catalog.pg_replication_origin_advance(%s, '%s');
 SELECT pg_catalog.pg_replication_origin_session_setup(%s)`,
 		db.QuoteLiteral(s.Target.OriginName), s.progress, db.QuoteLiteral(s.Target.OriginName))
 	if err := s.conn.Exec(ctx, sql).Close(); err != nil {
-		return s.wrap(fmt.Errorf("set the replication origin back to %s: %w", s.progress, err))
+		return s.wrap(fmt.Errorf("cannot set the replication origin back to %s: %w", s.progress, err))
 	}
 	return nil
 }
@@ -368,5 +368,5 @@ func (s *Session) Leave(ctx context.Context) error {
 }
 
 func (s *Session) wrap(err error) error {
-	return fmt.Errorf("apply transactions of %s on %s: %w", s.Target.Origin, s.Target.Node, err)
+	return fmt.Errorf("cannot apply transactions of %s on %s: %w", s.Target.Origin, s.Target.Node, err)
 }

@@ -98,7 +98,7 @@ func (r *reception) copySlot(ctx context.Context, conn *pgconn.PgConn) error {
 		return err
 	}
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "store_failed", Err: errors.New("too few replication slots or walsenders are free to receive the primary's commits"),
+		Class: topology.Permanent, Code: "store_failed", Err: errors.New("too few replication slots or walsenders are free for the agent to receive the primary's commits"),
 		Hint: fmt.Sprintf("raise max_replication_slots and max_wal_senders by %d on each node, and restart the servers", len(r.Servers)+1),
 	}
 }

@@ -85,7 +85,7 @@ func (l *backlogPass) presentChange(ctx context.Context, b *apply.Table, m *wal.
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cast a row of %s to the current column types: %w", b.Rel.Table, err)
+		return nil, fmt.Errorf("cannot cast a row of %s to the current column types: %w", b.Rel.Table, err)
 	}
 	return m, nil
 }

@@ -256,7 +256,7 @@ func (r *replay) read(ctx context.Context, from *wal.Reader, handle func(context
 func (r *replay) readUntilExchanged(ctx context.Context, stream *wal.Stream, from *wal.Reader) error {
 	until, err := r.awaitExchange(ctx)
 	if err != nil {
-		return fmt.Errorf("wait for replication between %s and the other surviving nodes: %w", r.node, err)
+		return fmt.Errorf("replication between %s and the other surviving nodes did not catch up: %w", r.node, err)
 	}
 	stream.Extend(until)
 	return r.run(ctx, from)
@@ -317,7 +317,7 @@ func (r *replay) classify(ctx context.Context, tx wal.Transaction) error {
 	if tx.OriginLSN <= r.last {
 		return &topology.Fault{
 			Class: topology.Permanent, Code: "origin_regressed", Node: r.gap.Source,
-			Err: fmt.Errorf("this node's WAL has transaction %s of %s followed by transaction %s: LSNs of the origin node were used twice",
+			Err: fmt.Errorf("this node's WAL has transaction %s of %s followed by transaction %s: the LSN did not increase, so some LSNs of the origin node were used twice",
 				r.last, r.gap.Origin, tx.OriginLSN),
 			Hint: "compare the rows of the surviving nodes by hand, and rebuild the node that is behind",
 		}

@@ -103,7 +103,7 @@ func (s *Sieve) statement(ctx context.Context, c *apply.Change, filter string) (
 // so that it is retried.
 func (s *Sieve) fault(c *apply.Change, filter string, err error) error {
 	if s.conn.IsClosed() {
-		return fmt.Errorf("evaluate the publication's row filter on %s: %w", s.node, err)
+		return fmt.Errorf("cannot evaluate the publication's row filter on %s: %w", s.node, err)
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "filter_failed", Node: s.node,

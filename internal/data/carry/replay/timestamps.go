@@ -76,7 +76,7 @@ func (b Books) open(ctx context.Context, g Gap) (*commitTimestamps, error) {
 }
 
 func (b *commitTimestamps) wrap(err error) error {
-	return fmt.Errorf("read the commit timestamps of %s: %w", b.node, err)
+	return fmt.Errorf("cannot read the commit timestamps of %s: %w", b.node, err)
 }
 
 // originAgeSQL selects a replication origin's id, the next transaction id, and the age of the replication origin in transaction

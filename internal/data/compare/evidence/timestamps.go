@@ -71,7 +71,7 @@ func (n Node) CheckTimestamps(ctx context.Context, columns []schema.KeyColumn, k
 	}
 	c, err := n.readCatalogs(ctx, present)
 	if err != nil {
-		return fmt.Errorf("check the commit timestamps of %s: %w", n.Name, err)
+		return fmt.Errorf("cannot check the commit timestamps of %s: %w", n.Name, err)
 	}
 	for i, v := range versions {
 		if !v.Present {

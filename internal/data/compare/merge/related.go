@@ -130,7 +130,7 @@ func (m *Reconciliation) lookUp(ctx context.Context, node, columns, from string,
 		}
 		got, err := m.catalog.query(ctx, node, "SELECT "+ordinal+", "+columns+" FROM "+from, rows)
 		if err != nil {
-			return nil, fmt.Errorf("check the constraints of table %s: %w", some[0].of.table, err)
+			return nil, fmt.Errorf("cannot check the constraints of table %s: %w", some[0].of.table, err)
 		}
 		for _, row := range got {
 			i, err := strconv.Atoi(string(row[0]))

@@ -101,10 +101,10 @@ func (m *Reconciliation) only(s rowsync.Spec, ids []rowID) rowsync.Spec {
 // equal returns an error unless the repairs have made the rows equal.
 func (m *Reconciliation) equal(report rowsync.Report, last bool) error {
 	if left := report.Differing - report.Repaired; left > 0 {
-		err := fmt.Errorf("%d rows could not be made equal", left)
+		err := fmt.Errorf("%d rows could not be made equal on all nodes", left)
 		if i := slices.IndexFunc(report.Differences, func(d rowsync.Difference) bool { return d.State == string(bykey.RowDiffers) }); i >= 0 {
 			d := report.Differences[i]
-			err = fmt.Errorf("%w, the first is %s of %s: %s", err, cmp.Or(d.Row, strings.Join(d.Key, ", ")), d.Table, d.Problem)
+			err = fmt.Errorf("%w; the first is row %s of table %s: %s", err, cmp.Or(d.Row, strings.Join(d.Key, ", ")), d.Table, d.Problem)
 		}
 		return &topology.Fault{
 			Class: topology.Permanent, Code: "diverged", Node: m.Node, Err: err, Hint: "make them equal by hand, on each node without replicating the change (docs/troubleshooting.md#changing-a-row-on-one-node), and run the command again",
@@ -115,7 +115,7 @@ func (m *Reconciliation) equal(report rowsync.Report, last bool) error {
 	}
 	return &topology.Fault{
 		Class: topology.Transient, Code: "diverged", Node: m.Node, Hint: "run the command again under a lighter write load",
-		Err: fmt.Errorf("%d rows are written faster than they can be compared", report.Unsettled),
+		Err: fmt.Errorf("%d rows could not be compared, because they keep changing", report.Unsettled),
 	}
 }
 

@@ -107,13 +107,13 @@ func (v *Verifier) resolveDuplicate(ctx context.Context, sides [2]refusal) error
 			return err
 		}
 		if loser.problem != nil {
-			why = fmt.Errorf("%w. Or %s, and repair again", loser.problem, keepBoth)
+			why = fmt.Errorf("%w. Alternatively, %s, and repair again", loser.problem, keepBoth)
 		}
 	}
 	for _, f := range sides {
 		f.repairs = min(f.repairs, 1)
 		if why != nil {
-			f.problem, f.blockedBy = fmt.Errorf("%w; both rows stay: %w", f.err, why), f.other
+			f.problem, f.blockedBy = fmt.Errorf("%w; the duplicate is not resolved, and both rows stay: %w", f.err, why), f.other
 		}
 	}
 	if why == nil {
@@ -128,14 +128,14 @@ const keepBoth = "change the value in one of the two rows, on a node that has it
 
 // unanswered returns an error that explains the question and how to answer it; nil if there is no question.
 func unanswered(ask conflict.Question) error {
-	const remedy = keepBoth + ", or choose whose row stays with"
+	const remedy = keepBoth + ", or choose which row to keep by passing"
 	switch ask {
 	case "":
 		return nil
 	case conflict.AskTime:
 		return fmt.Errorf("it is unknown which row was written later; %s --prefer NODE", remedy)
 	default:
-		return fmt.Errorf("the conflict policy is stop; %s --conflicts last_update_wins", remedy)
+		return fmt.Errorf("the conflict policy is set to stop; %s --conflicts last_update_wins", remedy)
 	}
 }
 
