@@ -56,7 +56,7 @@ const (
 // New checks the options; nothing runs before Start.
 func New(o Options) (*Keeper, error) {
 	if o.Node == "" || o.Store == nil {
-		return nil, errors.New("keeper: a node and a store are required")
+		return nil, errors.New("keeper: the options Node and Store are required")
 	}
 	if slices.Contains(o.Peers, o.Node) {
 		return nil, errors.New("keeper: " + o.Node + " cannot be its own peer")

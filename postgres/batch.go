@@ -58,7 +58,7 @@ func decode(queries []Query, answers [][]byte) error {
 			continue
 		}
 		if err := json.Unmarshal(answers[i], q.Into); err != nil {
-			return fmt.Errorf("read the server's answer: %w", err)
+			return fmt.Errorf("cannot read the server's answer: %w", err)
 		}
 	}
 	return nil
@@ -175,7 +175,7 @@ func firstValue(pipe *pgconn.Pipeline, q Query) ([]byte, error) {
 	}
 	reader, ok := got.(*pgconn.ResultReader)
 	if !ok {
-		return nil, errors.New("the server has not answered a statement")
+		return nil, errors.New("the server returned no result for a statement")
 	}
 	switch res := reader.Read(); {
 	case res.Err != nil || q.Into == nil:

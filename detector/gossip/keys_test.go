@@ -67,7 +67,7 @@ func TestReadKeysRefuses(t *testing.T) {
 			}
 		}
 	}
-	if _, err := ReadKeys(t.TempDir()); err == nil || !strings.Contains(err.Error(), "is not a file") {
+	if _, err := ReadKeys(t.TempDir()); err == nil || !strings.Contains(err.Error(), "is not a regular file") {
 		t.Errorf("a directory: %v", err)
 	}
 }

@@ -310,7 +310,7 @@ func TestAccessIsChecked(t *testing.T) {
 		"no key":                  {Access{CertFile: cert, KeyFile: "/no/such/key"}, "/no/such/key"},
 		"a key as certificate":    {Access{CertFile: key, KeyFile: key}, "certificate"},
 		"credentials anyone has":  {Access{CredsFile: open}, "chmod 0600"},
-		"a key that is no file":   {Access{NKeyFile: t.TempDir()}, "is not a file"},
+		"a key that is no file":   {Access{NKeyFile: t.TempDir()}, "is not a regular file"},
 		"a password that is gone": {Access{User: "u"}, "no such file"},
 	} {
 		_, err := Dial(t.Context(), DialOptions{Cluster: "app", URLs: []string{"nats://127.0.0.1:1"}, Access: c.a})

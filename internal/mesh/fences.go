@@ -20,7 +20,7 @@ func (g *Group) NewFence(ctx context.Context) error {
 	for _, before := range g.Nodes {
 		n, _ := now.Node(before.Name)
 		if before.Reachable && !n.Reachable {
-			return topology.Faultf(topology.Conflict, "node_unreachable", "%s cannot be read, so its rows are not repaired now", before.Name)
+			return topology.Faultf(topology.Conflict, "node_unreachable", "node %s has become unreachable, so its rows are not repaired now", before.Name)
 		}
 		for _, f := range n.Fences {
 			if _, known := before.FenceOf(f.Origin); !known && slices.Contains(names, f.Origin) && !now.Rebuilding(f.Origin) {

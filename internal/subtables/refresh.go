@@ -76,7 +76,7 @@ func (r Refresh) refreshOn(ctx context.Context, node string) error {
 			continue
 		}
 		if err := r.Engine.Refresh(ctx, u.To, u.From); err != nil {
-			return fmt.Errorf("refresh subscription %s (every table that %s publishes must exist on the subscriber): %w", u.Subscription, u.From, err)
+			return fmt.Errorf("cannot refresh subscription %s (every table that %s publishes must exist on the subscriber): %w", u.Subscription, u.From, err)
 		}
 	}
 	return nil

@@ -29,9 +29,9 @@ func (p Params) Hosts() ([]Host, error) {
 	n := max(1, len(names), len(addrs))
 	switch {
 	case len(names) > 0 && len(addrs) > 0 && len(names) != len(addrs):
-		return nil, fmt.Errorf("host has %d names, but hostaddr has %d addresses", len(names), len(addrs))
+		return nil, fmt.Errorf("host= lists %d names, but hostaddr= lists %d addresses", len(names), len(addrs))
 	case len(ports) > 1 && len(ports) != n:
-		return nil, fmt.Errorf("port has %d numbers for %d hosts", len(ports), n)
+		return nil, fmt.Errorf("port= lists %d numbers for %d hosts", len(ports), n)
 	}
 	hosts := make([]Host, n)
 	for i := range hosts {

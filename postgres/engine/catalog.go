@@ -217,7 +217,7 @@ func (e *Engine) subscriptionsTo(ctx context.Context, node string, providers ...
 			return nil, nil, &topology.Fault{
 				Class: topology.Transient, Code: "no_subscription", Node: node,
 				Hint: "create the subscription, or let Healer's role read pg_subscription.subconninfo",
-				Err:  fmt.Errorf("no subscription is known to read from %s", provider),
+				Err:  fmt.Errorf("cannot find a subscription that reads from %s", provider),
 			}
 		}
 		out = append(out, subs[at])

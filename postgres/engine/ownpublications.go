@@ -26,7 +26,7 @@ const identitiesSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object(
 func readIdentities(ctx context.Context, tx postgres.Tx, names []topology.TableName) (map[topology.TableName]string, error) {
 	asked, err := json.Marshal(names)
 	if err != nil {
-		return nil, fmt.Errorf("read the table names: %w", err)
+		return nil, fmt.Errorf("cannot encode the table names for a query: %w", err)
 	}
 	if len(names) == 0 {
 		asked = []byte("[]")

@@ -107,7 +107,7 @@ func (e *Engine) Conflicts(ctx context.Context, nodes ...string) (string, error)
 			return "", &topology.Fault{
 				Class: topology.Permanent, Code: "conflicts_differ", Node: node,
 				Hint: "set pglogical.conflict_resolution to the same value on all nodes: ALTER SYSTEM SET, pg_reload_conf()",
-				Err:  fmt.Errorf("conflicts are resolved by %s on %s and by %s on %s", said, by, now, node),
+				Err:  fmt.Errorf("the nodes resolve conflicts differently: the setting is %s on %s, but %s on %s", said, by, now, node),
 			}
 		}
 		said, by = now, node

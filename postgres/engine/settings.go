@@ -120,7 +120,7 @@ func (e *Engine) MayJoin(ctx context.Context, node string, l Link, tables []topo
 	}
 	if missing := r.missing(s.Database(), l); len(missing) > 0 {
 		fault.Hint = "as a superuser on " + node + ": " + strings.Join(missing, "; ")
-		fault.Err = fmt.Errorf("subscription %q has to be created for role %q, and %q may not do that", l.Name, l.Owner, r.Me)
+		fault.Err = fmt.Errorf("subscription %q must be owned by role %q, and Healer's role %q lacks the privileges to create it for that role", l.Name, l.Owner, r.Me)
 		return fault
 	}
 	return e.applies(ctx, s, l.Name, l.Owner, slices.Contains(l.Options, "run_as_owner = true"), tables)

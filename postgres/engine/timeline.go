@@ -60,11 +60,11 @@ func parseHistory(text string) ([]topology.Fork, error) {
 			continue
 		}
 		if len(fields) < 2 {
-			return nil, fmt.Errorf("line %q: expected a timeline and an LSN", line)
+			return nil, fmt.Errorf("invalid line %q in the timeline history file: expected a timeline and an LSN", line)
 		}
 		tli, err := strconv.ParseUint(fields[0], 10, 32)
 		if err != nil {
-			return nil, fmt.Errorf("line %q: expected a timeline: %w", line, err)
+			return nil, fmt.Errorf("invalid line %q in the timeline history file: expected a timeline: %w", line, err)
 		}
 		lsn, err := topology.ParseLSN(fields[1])
 		if err != nil {

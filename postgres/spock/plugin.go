@@ -51,7 +51,7 @@ func (Dialect) Reading() string {
 func read(answer []byte) (reading, map[uint16]string, error) {
 	var r reading
 	if err := json.Unmarshal(answer, &r); err != nil {
-		return r, nil, fmt.Errorf("read Spock's information about the node: %w", err)
+		return r, nil, fmt.Errorf("cannot read Spock's information about the node: %w", err)
 	}
 	names := map[uint16]string{}
 	for _, o := range r.Origins {

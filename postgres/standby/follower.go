@@ -133,11 +133,11 @@ func (s *session) step(ctx context.Context) (time.Duration, error) {
 	}
 	switch primary, found := s.primary(ctx); {
 	case found && primary.System != here.System:
-		return 0, errors.New("it is a standby of a different server than the node's dsn points to: correct the dsn")
+		return 0, errors.New("this server is a standby of a different server than the node's dsn points to: correct the dsn")
 	case found && primary.Started == here.Started:
 		return 0, s.handOver(ctx, primary)
 	case !here.Standby && time.Since(s.promoted) > takeOverWithin:
-		return 0, errors.New("it has been promoted, but the node's dsn does not point to it")
+		return 0, errors.New("this standby has been promoted, but the node's dsn does not point to it")
 	case !here.Standby || !found:
 		return lookEvery, nil
 	case s.slot == "":

@@ -38,7 +38,7 @@ func Failure(node string, err error) topology.Finding {
 // missed has a remedy, because the agent no longer knows what has changed on its node if it was restarted during the term.
 func missed(node string, primary reading) error {
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "roles_differ", Node: node, Err: errors.New("this node has role changes from an earlier primary that the current primary has missed"),
+		Class: topology.Permanent, Code: "roles_differ", Node: node, Err: errors.New("changes to roles that were made on an earlier primary have reached this node, but not the current primary"),
 		Hint: fmt.Sprintf("repeat those changes on %s; then run on %s as a superuser: "+
 			`BEGIN READ WRITE; SELECT healer_ddl.follow_roles(healer_ddl.followed() || '{"term": %d, "serial": 0}'); COMMIT`,
 			primary.Primary, node, primary.Term),

@@ -31,7 +31,7 @@ func (t *task) nextFree(ctx context.Context) (int64, error) {
 	case err != nil, cycles:
 		return next, err
 	case !ok:
-		return 0, fmt.Errorf("its range, which ends at %d on %s, is used up; to extend it, run %s", q.turn(whole.last), t.node, t.widen(whole))
+		return 0, fmt.Errorf("the sequence's range, which ends at %d on %s, is used up; to extend it, run %s", q.turn(whole.last), t.node, t.widen(whole))
 	case t.own.last < whole.last:
 		t.note("was kept short of %d on %s: the values from there on seem to have been inserted by hand, and skipping them would leave few values. "+
 			"If the sequence did issue them, move it past them with setval, and extend its range %s", q.turn(t.own.last+1), t.node, t.widen(whole))

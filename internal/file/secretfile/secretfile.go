@@ -57,7 +57,7 @@ func ReadWord(path string) (string, error) {
 
 func private(path string, info fs.FileInfo) error {
 	if !info.Mode().IsRegular() {
-		return fmt.Errorf("%s is not a file", path)
+		return fmt.Errorf("%s is not a regular file", path)
 	}
 	open := info.Mode().Perm() & 0o077
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid == 0 {

@@ -105,7 +105,7 @@ func read(f Files) (content, error) {
 		}
 		pair, err := tls.X509KeyPair(chain, key)
 		if err != nil {
-			return c, fmt.Errorf("%s with the key %s: %w", f.Cert, f.Key, err)
+			return c, fmt.Errorf("cannot load certificate %s with the key %s: %w", f.Cert, f.Key, err)
 		}
 		c.pair = &pair
 	}
@@ -116,7 +116,7 @@ func read(f Files) (content, error) {
 		}
 		c.pool = x509.NewCertPool()
 		if !c.pool.AppendCertsFromPEM(authority) {
-			return c, fmt.Errorf("%s has no certificate in PEM", f.CA)
+			return c, fmt.Errorf("CA file %s has no certificate in PEM format", f.CA)
 		}
 	}
 	return c, nil

@@ -50,7 +50,7 @@ func (m *maker) authority() error {
 		return err
 	}
 	if missing := m.put(file{m.CAKey, key}); missing && !m.NewCA {
-		return fault(fmt.Errorf("%s, the key of %s, is missing", m.CAKey, public), "run this command on the host where the secrets were created; "+startOver)
+		return fault(fmt.Errorf("%s, the private key of CA certificate %s, is missing", m.CAKey, public), "run this command on the host where the secrets were created; "+startOver)
 	}
 	cert, err := m.share(config.CAName, func() ([]byte, error) {
 		t := m.template("Healer CA", caLife)
@@ -62,7 +62,7 @@ func (m *maker) authority() error {
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return fault(fmt.Errorf("%s with the key %s: %w", public, m.CAKey, err), "restore both from a backup; "+startOver)
+		return fault(fmt.Errorf("cannot load CA certificate %s with the key %s: %w", public, m.CAKey, err), "restore both from a backup; "+startOver)
 	}
 	if end := pair.Leaf.NotAfter; end.Before(m.Now.Add(RenewWithin)) {
 		return fault(fmt.Errorf("the CA in %s is valid only until %s", public, end.Format(time.DateOnly)), startOver)

@@ -88,7 +88,7 @@ func Make(o Options) (*Plan, error) {
 	}
 	for _, member := range o.Config.Members() {
 		if err := m.host(member); err != nil {
-			return nil, fmt.Errorf("the files of %s: %w", member.Name, err)
+			return nil, fmt.Errorf("cannot prepare the files for the host of %s: %w", member.Name, err)
 		}
 	}
 	return &m.Plan, nil

@@ -98,7 +98,7 @@ func (h Host) Place(ctx context.Context, m Member, addr string, others []string)
 	case !own.IsLoopback():
 		if err := h.Has(ctx, own); err != nil {
 			return Place{}, &topology.Fault{
-				Class: topology.Permanent, Code: "address_elsewhere", Node: m.Name, Err: fmt.Errorf("%s, the address for %s, does not belong to this host: %w", own, addr, err),
+				Class: topology.Permanent, Code: "address_elsewhere", Node: m.Name, Err: fmt.Errorf("cannot listen on IP address %s (for %s), because it does not belong to this host: %w", own, addr, err),
 				Hint: fmt.Sprintf("if other hosts reach this one at that address anyway (NAT, a container), add `listen: "+
 					"0.0.0.0` to %s in the configuration file; otherwise correct the address, or pass this host's node to --node", m.Name),
 			}

@@ -74,7 +74,7 @@ func (r *Replayer) applyDDL(ctx context.Context, p planner.Plan, l *Laggard, c e
 	sql := "BEGIN; " + ddlLockTimeout + "; " + c.Paste +
 		"; SELECT pg_catalog.pg_replication_origin_create(" + postgres.Literal(mark) + "); COMMIT"
 	if err := r.command(ctx, l.Target, sql); err != nil {
-		return postgres.Wrap(l.Target, fmt.Errorf("replay a DDL statement from %s: %w", p.Node, err))
+		return postgres.Wrap(l.Target, fmt.Errorf("cannot replay a DDL statement from %s: %w", p.Node, err))
 	}
 	r.Log.Info("replayed a DDL statement of the failed node on a node that had missed it", "node", l.Target, "of", p.Node, "what", c.Stop)
 	return &topology.Fault{

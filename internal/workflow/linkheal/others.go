@@ -39,7 +39,7 @@ func (s *attempt) awaitOthers(ctx context.Context, pairs []engine.Pair) (blocked
 			case s.options.Migrated || s.resolver.atDuplicate(ctx, obs, node, sub):
 				return true
 			case s.resolver.KeepsFailing(ctx, Stopped{engine.Pair{From: sub.Provider, To: node}, sub.Name}, failed):
-				hopeless = fmt.Errorf("link %s -> %s has stopped for another reason", sub.Provider, node)
+				hopeless = fmt.Errorf("link %s -> %s has stopped with an error other than a duplicate key", sub.Provider, node)
 			}
 			return false
 		})

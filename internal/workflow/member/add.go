@@ -93,7 +93,7 @@ func (r *filling) linkLike(l engine.Link, from, to string) (engine.Link, error) 
 		info = info.Peer(dsn, dsn.Host())
 	}
 	if err != nil {
-		return l, fmt.Errorf("the connection to %s: %w; give it with --connection %[1]s=CONNINFO", from, err)
+		return l, fmt.Errorf("cannot build the connection string for subscriptions to %s: %w; give it with --connection %[1]s=CONNINFO", from, err)
 	}
 	l.ConnInfo = info.Without("application_name").String() // that names the model's subscriber
 	return l, nil
@@ -235,7 +235,7 @@ func (r *filling) makeRecoverySlots(ctx context.Context, pairs []engine.Pair) er
 		return err
 	}
 	if slices.ContainsFunc(r.seen.Nodes, func(n topology.NodeState) bool { return len(n.Fences) > 0 }) {
-		return errors.New("Healer has meanwhile disabled replication from a node") // the wait for replication has skipped it
+		return errors.New("cannot continue, because Healer has meanwhile fenced off a node (disabled the subscriptions to it)") // the wait for replication has skipped it
 	}
 	for _, p := range pairs {
 		if _, err := r.Engine.Flush(ctx, p.To); err != nil {

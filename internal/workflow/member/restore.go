@@ -147,7 +147,7 @@ func (r *Restore) await(ctx context.Context, what string, done func(context.Cont
 			r.say("waiting until %s", what)
 		}
 		if err := postgres.Pause(limited, restorePoll); err != nil {
-			return fmt.Errorf("waiting until %s (--catch-up-limit): %w", what, err)
+			return fmt.Errorf("gave up waiting until %s (the time limit is --catch-up-limit): %w", what, err)
 		}
 	}
 }

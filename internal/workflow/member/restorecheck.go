@@ -99,7 +99,7 @@ func (r *Restore) checkNodes(context.Context) error {
 			return engine.Unsupported(n.Engine, "be restored by Healer", "recreate the other nodes from "+r.Node+" with "+n.Engine)
 		case n.InRecovery && n.Name != r.Node:
 			return &topology.Fault{
-				Code: string(planner.InRecovery), Node: n.Name, Err: errors.New("the server is in recovery, so its data cannot be replaced"),
+				Code: string(planner.InRecovery), Node: n.Name, Err: errors.New("the server is a standby (in recovery mode), so its data cannot be replaced"),
 				Hint: "if it is the restored server: healer node restore " + n.Name + " --dry-run",
 			}
 		}

@@ -339,7 +339,7 @@ func (t *tailAttempt) since(ctx context.Context) (int64, error) {
 		}
 	}
 	if since == math.MaxInt64 {
-		return 0, fmt.Errorf("no other node has recorded its WAL position at the time when %s was deposed", t.plan.Node)
+		return 0, fmt.Errorf("cannot rejoin %s: none of the other nodes recorded its own WAL position when that node was deposed as primary", t.plan.Node)
 	}
 	return since, nil
 }

@@ -149,7 +149,7 @@ func (b *tailUndo) restore(ctx context.Context) error {
 			return err
 		}
 	}
-	return fmt.Errorf("undo the unsent transactions of the former primary %s: %w", b.plan.Node, left)
+	return fmt.Errorf("cannot undo the unsent transactions of the former primary %s: %w", b.plan.Node, left)
 }
 
 // pass compares and restores the rows once, except for those of the given waiting commits. left says why another pass is needed.
@@ -226,7 +226,7 @@ func (t *tailAttempt) linksTo(nodes ...string) []engine.Pair {
 	}).Links
 }
 
-var errStopped = errors.New("an apply worker has stopped")
+var errStopped = errors.New("an apply worker on the former primary has stopped")
 
 // await runs before rows are compared again. It waits until the node and the source have applied what the readers had committed.
 //

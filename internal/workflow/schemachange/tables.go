@@ -126,7 +126,7 @@ func (r *Run) publish(ctx context.Context, nodes []topology.NodeState, tables []
 			sub, reads := to.From(from.Name)
 			_, unknown := to.UnknownTo(from.Name)
 			if unknown || reads && !sub.Enabled {
-				return topology.Faultf(topology.Conflict, topology.FindingLinkDisabled, "the subscription of %s to %s cannot be refreshed now", to.Name, from.Name)
+				return topology.Faultf(topology.Conflict, topology.FindingLinkDisabled, "the subscription of %s to %s cannot be refreshed now, because it is disabled or has not been identified yet", to.Name, from.Name)
 			}
 			if !reads {
 				continue

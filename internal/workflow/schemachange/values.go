@@ -77,7 +77,7 @@ func (r *Run) openGap(ctx context.Context) error {
 			}
 		}
 		if len(positions) > 1 {
-			return topology.Faultf(topology.Conflict, "gap_open", "copying the column's computed values is postponed until all nodes have applied the last transactions of %s", absent)
+			return topology.Faultf(topology.Conflict, "gap_open", "the values that a migration computed for a column are not copied to the other nodes until all nodes have applied the last transactions of %s", absent)
 		}
 	}
 	return nil

@@ -92,7 +92,7 @@ func (n *hidingNode) await(ctx context.Context) error {
 			return err
 		}
 		if err := postgres.Pause(ctx, min(time.Since(began)+time.Millisecond, hiddenPoll)); err != nil {
-			return fmt.Errorf("commits on %s wait for confirmation: %w", n.Name, err)
+			return fmt.Errorf("cannot compare rows while commits on %s wait for confirmation by synchronous replication: %w", n.Name, err)
 		}
 	}
 	return err

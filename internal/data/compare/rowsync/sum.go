@@ -38,7 +38,7 @@ func most(sums []sum) (rows int64) {
 func parseSum(rows, hi, lo []byte) (sum, error) {
 	n, err := strconv.ParseInt(string(rows), 10, 64)
 	if err != nil {
-		return sum{}, fmt.Errorf("parse the number of rows: %w", err)
+		return sum{}, fmt.Errorf("cannot parse the number of rows: %w", err)
 	}
 	h, err := modulo(hi)
 	if err != nil {

@@ -149,7 +149,7 @@ func (s servers) whole(ctx context.Context, g *mesh.Group, table rowsync.Spec, o
 }
 
 // errWaited is the reason for cancelling the comparison of a whole table.
-var errWaited = errors.New("the comparison gave way to a session that waited for a lock on the table, and is repeated later")
+var errWaited = errors.New("the comparison was cancelled because another session waited for a lock on the table; it is repeated later")
 
 // waitersEvery is how often pg_locks is checked for sessions that wait for the table.
 const waitersEvery = time.Second

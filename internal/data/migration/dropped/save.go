@@ -100,7 +100,7 @@ func (s *Saving) admit(ctx context.Context, conn *pgconn.PgConn, all []definitio
 			err = db.Numbers(got[0], &rows, &size)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("estimate the size of %s: %w", d, err)
+			return nil, fmt.Errorf("cannot estimate the size of %s: %w", d, err)
 		}
 		size += rows * rowOverhead
 		if rows <= mostRows && size <= room {

@@ -183,7 +183,7 @@ func (g *Guard) Orphans(ctx context.Context, conn *pgconn.PgConn, keys []keyset.
 func run(ctx context.Context, conn *pgconn.PgConn, checks []Check, found func(at int, v *Violation)) error {
 	got, err := db.AskAll(ctx, conn, queries(checks)...)
 	if err != nil {
-		return fmt.Errorf("check the foreign keys of %s: %w", checks[0].guard.table.Name, err)
+		return fmt.Errorf("cannot check the foreign keys of %s: %w", checks[0].guard.table.Name, err)
 	}
 	return report(checks, got, found)
 }

@@ -46,7 +46,7 @@ func (g *Guard) AwaitChildren(ctx context.Context, conn *pgconn.PgConn, writes [
 			}
 		})
 		if err != nil {
-			return nil, fmt.Errorf("look for rows that reference %s: %w", g.table.Name, err)
+			return nil, fmt.Errorf("cannot look for rows that reference %s: %w", g.table.Name, err)
 		}
 		open = slices.DeleteFunc(open, func(at int) bool { return done[at] })
 	}

@@ -104,7 +104,7 @@ func ReadConstraints(ctx context.Context, conn *pgconn.PgConn, replicated []topo
 		return nil, err
 	}
 	if err := defineIndexed(ctx, conn, all); err != nil {
-		return nil, fmt.Errorf("read the deferrable constraints: %w", err)
+		return nil, fmt.Errorf("cannot read the deferrable constraints: %w", err)
 	}
 	return slices.DeleteFunc(all, func(c *Constraint) bool { return c.broken == "" }), nil // NOT ENFORCED, or just dropped
 }

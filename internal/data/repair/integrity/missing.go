@@ -63,7 +63,7 @@ func ConfirmMissing(ctx context.Context, conn *pgconn.PgConn, node string, t *sc
 	got, err := db.AskAll(ctx, conn, db.Statement{SQL: "BEGIN"}, db.Statement{SQL: "SET LOCAL enable_hashjoin = on"},
 		hiddenRow(t, key, keys), db.Statement{SQL: "ROLLBACK"})
 	if err != nil {
-		return nil, fmt.Errorf("check whether the index of %s misses rows: %w", t.Name, err)
+		return nil, fmt.Errorf("cannot check whether an index of %s is missing entries: %w", t.Name, err)
 	}
 	state.scans++
 	if len(got[2]) == 0 {

@@ -188,7 +188,7 @@ func (c *Constraint) failed(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("check %s %s of %s: %w", c.kind, c.Name, c.Table.Name, err)
+	return fmt.Errorf("cannot check %s %s of %s: %w", c.kind, c.Name, c.Table.Name, err)
 }
 
 // Awaiting returns a function that reports whether an offender is a child of an unresolved duplicate. Until a duplicate is

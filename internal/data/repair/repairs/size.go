@@ -54,7 +54,7 @@ func (g *Gate) count(ctx context.Context, req permit.Request) (rows int64, all b
 	for _, node := range req.Nodes {
 		n, err := countRows(ctx, g.servers[node], req.Table, limit)
 		if err != nil {
-			return 0, false, postgres.Wrap(node, fmt.Errorf("count the rows of %s: %w", req.Table, err))
+			return 0, false, postgres.Wrap(node, fmt.Errorf("cannot count the rows of %s: %w", req.Table, err))
 		}
 		rows = max(rows, n)
 		if rows == limit {

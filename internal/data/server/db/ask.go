@@ -61,7 +61,7 @@ func answer(pipe *pgconn.Pipeline) (a Answer, broken error) {
 		} else if _, synced := got.(*pgconn.PipelineSync); synced {
 			return a, nil
 		} else if got == nil && err == nil {
-			return a, cmp.Or(a.Err, errors.New("the server has not answered a statement"))
+			return a, cmp.Or(a.Err, errors.New("the server returned no result for a statement"))
 		}
 		a.Err = cmp.Or(a.Err, err)
 		if _, refused := errors.AsType[*pgconn.PgError](err); err != nil && !refused {

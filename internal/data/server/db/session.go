@@ -62,7 +62,7 @@ func WriterSettings() []Setting {
 // only one that a walsender supports.
 func Configure(ctx context.Context, conn *pgconn.PgConn, settings []Setting) error {
 	if err := conn.Exec(ctx, Configuring(conn, settings).SQL).Close(); err != nil {
-		return fmt.Errorf("apply the session settings: %w", err)
+		return fmt.Errorf("cannot apply the session settings: %w", err)
 	}
 	return nil
 }

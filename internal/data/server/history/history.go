@@ -35,7 +35,7 @@ var (
 	// ErrNoSlot is in the error about a node on which no slot of Healer's keeps any WAL.
 	ErrNoSlot = errors.New("the node has no history slot, so its recent WAL cannot be read")
 	// ErrNoPublication is in the error about a node whose WAL cannot be decoded.
-	ErrNoPublication = errors.New("no publication or replication set is old enough to decode the node's WAL")
+	ErrNoPublication = errors.New("cannot decode the node's WAL: no publication or replication set is old enough to have existed when that WAL was written")
 
 	errMoved = errors.New("the replication slot was advanced or dropped while it was being copied")
 )
@@ -61,7 +61,7 @@ func Open(e Engine, server Server, node string) evidence.OpenLog {
 			}
 		}
 		if err != nil {
-			return evidence.Log{}, fmt.Errorf("read the recent WAL of %s: %w", node, err)
+			return evidence.Log{}, fmt.Errorf("cannot read the recent WAL of %s: %w", node, err)
 		}
 		return log, nil
 	}

@@ -83,7 +83,7 @@ func ReadForeignKeys(ctx context.Context, conn *pgconn.PgConn, names []topology.
 	}
 	got, err := AskTables(ctx, conn, names, ForTables(foreignKeysQuery, names))
 	if err != nil {
-		return nil, fmt.Errorf("read the foreign keys of %s: %w", names[0], err)
+		return nil, fmt.Errorf("cannot read the foreign keys of %s: %w", names[0], err)
 	}
 	out := make([]ForeignKeys, len(names))
 	for i, rows := range got[0] {

@@ -86,7 +86,7 @@ func (r Request) Tables(answers []db.Answer) (out []*Table, first error) {
 	for some := range slices.Chunk(r.names, tablesPerStatement) {
 		tables, err := r.parse(some, answers[:len(r.parts)])
 		if err != nil {
-			tables, first = make([]*Table, len(some)), cmp.Or(first, fmt.Errorf("read the definition of %s: %w", some[0], err))
+			tables, first = make([]*Table, len(some)), cmp.Or(first, fmt.Errorf("cannot read the definition of %s: %w", some[0], err))
 		}
 		out, answers = append(out, tables...), answers[len(r.parts):]
 	}
@@ -149,7 +149,7 @@ func ReadUniques(ctx context.Context, conn *pgconn.PgConn, name topology.TableNa
 	names := []topology.TableName{name}
 	got, err := AskTables(ctx, conn, names, ForTables(plainQuery, names))
 	if err != nil {
-		return nil, fmt.Errorf("read the keys of %s: %w", name, err)
+		return nil, fmt.Errorf("cannot read the keys of %s: %w", name, err)
 	}
 	return parseIndexes(got[0][0]), nil
 }

@@ -69,7 +69,7 @@ func (c *Catalog) Present(ctx context.Context, logged *Relation) (Present, error
 		p, err = c.altered(ctx, logged)
 	}
 	if err != nil {
-		return Present{}, fmt.Errorf("identify table %s on %s: %w", logged.Table, c.stream.opts.Node, err)
+		return Present{}, fmt.Errorf("cannot match table %s, as named in the WAL, to a current table on %s: %w", logged.Table, c.stream.opts.Node, err)
 	}
 	return p, nil
 }
@@ -144,7 +144,7 @@ func (c *Catalog) identify(ctx context.Context, attrs []attribute, p *Present) e
 		}
 		found, ok = align(columns, attrs)
 		if !ok {
-			p.Unclear = errors.Join(fmt.Errorf("its columns were %q and are now %q, and the old ones cannot be matched to the new ones", p.Rel.Names(), p.Columns), err)
+			p.Unclear = errors.Join(fmt.Errorf("the table's columns were %q and are now %q, and the old ones cannot be matched to the new ones", p.Rel.Names(), p.Columns), err)
 			return nil
 		}
 	}

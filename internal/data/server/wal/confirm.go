@@ -46,7 +46,7 @@ func Confirm(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions, near 
 	opts.silence, opts.confirms = confirmSilence, true
 	w := &walsender{opts: opts, conn: conn}
 	if err := w.prepare(ctx); err != nil {
-		return fmt.Errorf("prepare to stream from replication slot %s on %s: %w", opts.Slot, opts.Node, err)
+		return fmt.Errorf("cannot prepare to stream from replication slot %s on %s: %w", opts.Slot, opts.Node, err)
 	}
 	if err := w.stream(ctx, 0); err != nil {
 		return err

@@ -67,7 +67,7 @@ func (s *Stream) renew(ctx context.Context) error {
 	at := max(s.until, s.passed)
 	conn, err := s.follows.connect(ctx)
 	if err != nil {
-		return fmt.Errorf("restart the replication stream from %s: %w", s.opts.Node, err)
+		return fmt.Errorf("cannot restart the replication stream from %s: %w", s.opts.Node, err)
 	}
 	if s.open != nil {
 		return errors.Join(s.postponeRenewal(ctx, conn), conn.Close(context.WithoutCancel(ctx)))
@@ -88,7 +88,7 @@ func (s *Stream) renew(ctx context.Context) error {
 func (s *Stream) postponeRenewal(ctx context.Context, conn *pgconn.PgConn) error {
 	got, err := conn.Exec(ctx, `SELECT `+oldestSQL+`, pg_catalog.pg_current_wal_flush_lsn()`).ReadAll()
 	if err != nil {
-		return fmt.Errorf("restart the replication stream from %s: %w", s.opts.Node, err)
+		return fmt.Errorf("cannot restart the replication stream from %s: %w", s.opts.Node, err)
 	}
 	now := got[0].Rows[0]
 	end, err := topology.ParseLSN(string(now[1]))
@@ -119,7 +119,7 @@ func (s *Stream) moveTo(ctx context.Context, conn *pgconn.PgConn, at topology.LS
 func advance(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions, to topology.LSN) error {
 	once := "SELECT pg_catalog.pg_replication_slot_advance(" + db.QuoteLiteral(opts.Slot) + ", '" + to.String() + "');"
 	if err := conn.Exec(ctx, once+once).Close(); err != nil {
-		return fmt.Errorf("advance replication slot %s on %s: %w", opts.Slot, opts.Node, err)
+		return fmt.Errorf("cannot advance replication slot %s on %s: %w", opts.Slot, opts.Node, err)
 	}
 	return nil
 }

@@ -183,7 +183,7 @@ func (c *copyWriter) Write(row []byte) (int, error) {
 	}
 	value := w.take(int(w.uint32("value length")), "value")
 	if w.err == nil && len(w.b) > 0 {
-		w.err = errors.New("one message contains more than one row")
+		w.err = errors.New("the server sent more than one row in a single COPY message")
 	}
 	if w.err != nil {
 		return 0, fmt.Errorf("COPY: %w", w.err)

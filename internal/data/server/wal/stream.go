@@ -152,7 +152,7 @@ func startReplication(ctx context.Context, conn *pgconn.PgConn, opts StreamOptio
 		chunks: make(chan chunk, chunksAhead), spare: make(chan chunk, chunksAhead), done: make(chan struct{}),
 	}
 	if err := w.prepare(ctx); err != nil {
-		return nil, fmt.Errorf("prepare to stream from replication slot %s on %s: %w", opts.Slot, opts.Node, err)
+		return nil, fmt.Errorf("cannot prepare to stream from replication slot %s on %s: %w", opts.Slot, opts.Node, err)
 	}
 	if opts.gathering == nil {
 		if err := w.stream(ctx, opts.from); err != nil {
@@ -171,7 +171,7 @@ func (w *walsender) stream(ctx context.Context, from topology.LSN) error {
 	err := pglogrepl.StartReplication(ctx, w.conn, schema.QuoteIdent(w.opts.Slot), pglogrepl.LSN(from),
 		pglogrepl.StartReplicationOptions{Mode: pglogrepl.LogicalReplication, PluginArgs: w.opts.args(db.Major(w.conn))})
 	if err != nil {
-		return fmt.Errorf("stream from replication slot %s on %s: %w", w.opts.Slot, w.opts.Node, err)
+		return fmt.Errorf("cannot stream from replication slot %s on %s: %w", w.opts.Slot, w.opts.Node, err)
 	}
 	return nil
 }
@@ -237,7 +237,7 @@ func (s *Stream) Close(ctx context.Context) error {
 		return nil
 	}
 	if err := s.conn.Close(ctx); err != nil {
-		return fmt.Errorf("close the replication stream from %s: %w", s.opts.Node, err)
+		return fmt.Errorf("cannot close the replication stream from %s: %w", s.opts.Node, err)
 	}
 	return nil
 }
@@ -343,7 +343,7 @@ func temporarySlot(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions)
 		sql = "SELECT pg_catalog.pg_create_logical_replication_slot(" + db.QuoteLiteral(name) + ", 'pgoutput', true)"
 	}
 	if err := conn.Exec(ctx, sql).Close(); err != nil {
-		return "", fmt.Errorf("copy replication slot %s on %s: %w", opts.Slot, opts.Node, err)
+		return "", fmt.Errorf("cannot copy replication slot %s on %s: %w", opts.Slot, opts.Node, err)
 	}
 	return name, nil
 }

@@ -80,7 +80,7 @@ func (p *party) wrap(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("examine duplicates on %s: %w", p.Name, err)
+	return fmt.Errorf("cannot examine duplicate rows on %s: %w", p.Name, err)
 }
 
 // table returns one of the node's tables. Its key is nil if the node lacks the table, or a key on these columns.

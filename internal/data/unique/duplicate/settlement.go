@@ -78,7 +78,7 @@ func Open(ctx context.Context, peers []bykey.Peer, rules Rules) (*Settlement, er
 	if rules.Keep != "" && s.party(rules.Keep) == nil {
 		return nil, &topology.Fault{
 			Code: "node_unreachable", Node: rules.Keep, Hint: "name another node with --keep",
-			Err: errors.New("cannot keep this node's rows, because it is not among the reachable nodes"),
+			Err: errors.New("cannot keep the rows of " + rules.Keep + ", because that node is not among the reachable nodes"),
 		}
 	}
 	if len(s.nodes) == 0 {

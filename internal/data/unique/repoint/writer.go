@@ -117,7 +117,7 @@ func (w *Writer) onAll(do func(*pass) error) (Result, error) {
 	err := parallel.Each(w.nodes, func(i int, n *node) error {
 		each[i].Refused = map[string]error{}
 		if err := do(&pass{Writer: w, node: n, Result: &each[i]}); err != nil {
-			return fmt.Errorf("merge rows on %s: %w", n.Node, err)
+			return fmt.Errorf("cannot merge duplicate rows on %s: %w", n.Node, err)
 		}
 		return nil
 	})

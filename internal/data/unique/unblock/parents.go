@@ -30,7 +30,7 @@ func Parents(ctx context.Context, conn *pgconn.PgConn, of bykey.RowSet) (out []b
 	for _, f := range keys[0].Outgoing {
 		some, err := parentsBy(ctx, conn, f, child, of)
 		if err != nil {
-			return nil, fmt.Errorf("read the parents of rows of %s in %s: %w", of.Table, f.Parent.Name, err)
+			return nil, fmt.Errorf("cannot read the parent rows that rows of %s reference in %s: %w", of.Table, f.Parent.Name, err)
 		}
 		out = append(out, some...)
 	}

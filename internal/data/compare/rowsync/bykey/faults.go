@@ -39,7 +39,7 @@ func hiddenRows(stuck []*Suspect) *topology.Fault {
 func unsettled(suspects []*Suspect) error {
 	return &topology.Fault{
 		Class: topology.Transient, Code: "unsettled",
-		Err: fmt.Errorf("%d rows are written faster than they can be compared: %s",
+		Err: fmt.Errorf("%d rows cannot be compared, because they keep being changed: %s",
 			len(suspects), list(suspects)),
 	}
 }

@@ -188,7 +188,7 @@ func fitTogether(sets []RowSet) error {
 	seen := map[topology.TableName]bool{}
 	for _, set := range sets {
 		if seen[set.Table] || len(set.Deleted) > 0 || set.Fork != nil {
-			return fmt.Errorf("the given rows of table %s need a comparison of their own: the table is listed twice, or has rules for deletions or diverged nodes", set.Table)
+			return fmt.Errorf("internal error: table %s cannot be compared together with other tables: it is listed twice, or has rules for deletions or diverged nodes", set.Table)
 		}
 		seen[set.Table] = true
 	}
@@ -302,7 +302,7 @@ func (v *Verifier) openSet(set RowSet, defined []*schema.Table) (*Compared, erro
 	if source := v.Policy.Source; source != "" && !slices.Contains(t.Names, source) {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "source_unknown", Node: source,
-			Err: fmt.Errorf("the source is not among the nodes on which table %s is compared: %s", set.Table, strings.Join(t.Names, ", ")), Hint: "name one of these as the source",
+			Err: fmt.Errorf("source node %s is not among the nodes on which table %s is compared: %s", source, set.Table, strings.Join(t.Names, ", ")), Hint: "name one of these as the source",
 		}
 	}
 	return t, nil
@@ -353,7 +353,7 @@ func (t *Compared) named(set RowSet) ([]*Suspect, error) {
 	named := map[string]bool{}
 	for i, k := range set.Keys {
 		if len(k) != len(t.On[0].Key) {
-			return nil, fmt.Errorf("table %s: a key has %d values, but the table's key has %d columns", t.Name, len(k), len(t.On[0].Key))
+			return nil, fmt.Errorf("cannot look up a row of table %s: the given key has %d values, but the table's key has %d columns", t.Name, len(k), len(t.On[0].Key))
 		}
 		if id := schema.Spelling(t.On[0].Key, k).ID(); t.Whole || !named[id] {
 			s := &Suspect{Table: t, Key: k, Touch: &keyset.Row{}}

@@ -274,7 +274,7 @@ func (s *Survivor) createOrigin(ctx context.Context, name []byte) error {
 WHERE pg_catalog.pg_replication_origin_oid($1) IS NULL`, name)
 	var pg *pgconn.PgError
 	if err != nil && (!errors.As(err, &pg) || (pg.Code != "42710" && pg.Code != "23505")) {
-		return s.Wrap(fmt.Errorf("create the replication origin for repairs: %w", err))
+		return s.Wrap(fmt.Errorf("cannot create the replication origin for repairs: %w", err))
 	}
 	// Read the origins again: the new origin's ID is needed to attribute the rows written under it.
 	return s.readAuthors(ctx)

@@ -172,7 +172,7 @@ func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) e
 	}
 	if i := slices.IndexFunc(like.Compared, func(c string) bool { return !slices.Contains(t.Columns, c) }); i >= 0 {
 		for _, u := range rows {
-			u.State, u.Problem = UndoRefused, fmt.Errorf("column %q no longer exists on all nodes, so it is unknown whether the row has changed since the repair", like.Compared[i])
+			u.State, u.Problem = UndoRefused, fmt.Errorf("cannot tell whether the row has changed since the repair, because column %q no longer exists on all nodes", like.Compared[i])
 		}
 		return nil
 	}
@@ -232,7 +232,7 @@ func (v *Verifier) keepMoved(ctx context.Context, t *Compared, rows []*undoing) 
 	}
 	for i, u := range moved {
 		if old[i].missing() {
-			u.State, u.Problem = UndoRefused, errors.New("this row was rewritten when two duplicates were merged, and is removed only after its earlier version has been restored")
+			u.State, u.Problem = UndoRefused, errors.New("this row got a new key when its parent row was merged with a duplicate, and cannot be removed until it has been restored under its old key")
 		}
 	}
 	return nil

@@ -159,7 +159,7 @@ func (w *Writes) measureBacklog(ctx context.Context) error {
 	asked := time.Now()
 	got, err := db.Query(ctx, w.conn, `SELECT pg_catalog.pg_current_wal_flush_lsn()`)
 	if err != nil {
-		return fmt.Errorf("read the current WAL position of %s: %w", w.node, err)
+		return fmt.Errorf("cannot read the current WAL position of %s: %w", w.node, err)
 	}
 	if time.Since(asked) < near {
 		w.stream.Narrow()

@@ -156,7 +156,7 @@ func (f *File) walk(visit func(batch, body) error) (topology.Repair, error) {
 	return h.Repair, err
 }
 
-var errEnd = errors.New("the file has no further complete batch of rows")
+var errEnd = errors.New("the file of saved rows has no further complete batch")
 
 // next visits the batch at an offset, and returns the offset of the following batch.
 func (f *File) next(file *os.File, at int64, visit func(batch, body) error) (int64, error) {

@@ -156,7 +156,7 @@ func (w *Writer) Save(versions []gate.Saved) error {
 // begin gives the repair an ID that sorts by time, and encodes its header.
 func (w *Writer) begin(data *bytes.Buffer) (err error) {
 	if w.store.Dir == "" {
-		return errors.New("this user has no home directory")
+		return errors.New("there is no directory to save rows in, because the operating system user has no home directory")
 	}
 	w.about.At, w.about.Directory = time.Now().UTC(), w.store.Dir
 	w.about.ID = w.about.At.Format("20060102-150405-") + strings.ToLower(rand.Text()[:6])
