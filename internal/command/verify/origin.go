@@ -88,16 +88,25 @@ type carrier struct {
 
 func (c *carrier) compare(ctx context.Context, g *mesh.Group, scope rowsync.Scope, step rowsync.Mode) (rowsync.Outcome, error) {
 	o := c.options
-	o.Purposeful, o.Deleted = step.Purposeful, step.Deleted
-	if winner, ok := o.Winner.(rowsync.ByEvidence); ok && step.Conflicts == conflict.Stop {
-		winner.Contested = true
-		o.Winner = winner
-	}
+	o.Purposeful, o.Deleted, o.Winner = step.Purposeful, step.Deleted, winnerOf(o.Winner, step)
 	res, err := rowsync.Run(ctx, g, scope, rowsync.Mode{Permit: step.Permit, Options: o})
 	if unequal := err == nil && res.Report.Result != rowsync.Equal; c.report == nil || unequal || err != nil {
 		c.report, c.unequal = &res.Report, unequal
 	}
 	return res, err
+}
+
+// winnerOf returns the operator's choice of a winner, within the rules of the recovery's step: a deposed primary's rows lose
+// whoever runs it, and the policy stop still stops.
+func winnerOf(operators rowsync.Winner, step rowsync.Mode) rowsync.Winner {
+	if successor, ok := step.Winner.(rowsync.Successor); ok {
+		return successor
+	}
+	if winner, ok := operators.(rowsync.ByEvidence); ok && step.Conflicts == conflict.Stop {
+		winner.Contested = true
+		return winner
+	}
+	return operators
 }
 
 // carried describes what was carried and what was not.

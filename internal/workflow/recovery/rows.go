@@ -155,7 +155,7 @@ func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *gap.Laggard)
 	}
 	var winner rowsync.Winner = rowsync.ByEvidence{Contested: resolution == conflict.Stop, Strict: r.Repair.Automatic()}
 	if source := sourceAgainstTails(p, r.trusted(p.Survivors), term.Latest(r.Observation())); source != "" {
-		winner = rowsync.Source(source)
+		winner = rowsync.Successor(source)
 	}
 	// Conflicts is for a Compare that replaces the winner by an operator's.
 	res, err := r.options.Compare(ctx, scope.group, rowsync.Tables(scope.specs...), rowsync.Mode{Permit: r.Repair, Conflicts: resolution, Options: rowsync.Options{
