@@ -172,7 +172,11 @@ func (e *Engine) observe(ctx context.Context, node string) (topology.NodeState, 
 	n.Slots, n.Receivers = c.Slots, c.Receivers
 	e.classify(node, n.Slots)
 	e.recordConfirmed(node, n.Slots)
-	n.Findings = append(findings(t, b, c, n, len(e.names)-1), t.survey(ctx, s)...)
+	surveyed, err := t.survey(ctx, s)
+	if err != nil {
+		return topology.NodeState{}, err
+	}
+	n.Findings = append(findings(t, b, c, n, len(e.names)-1), surveyed...)
 	if pooled {
 		n.Findings = slices.Insert(n.Findings, 0, poolerFinding(s))
 		return n, nil // reading the timeline history needs a replication connection, which a pooler lacks

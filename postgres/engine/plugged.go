@@ -103,12 +103,12 @@ func (t nodeDialect) readFormatInfo(ctx context.Context, s *postgres.Server) ([]
 	return raw, err
 }
 
-// survey returns the findings that are specific to the dialect. If they cannot be
-// determined, that is a finding too.
-func (t nodeDialect) survey(ctx context.Context, s *postgres.Server) []topology.Finding {
+// survey returns the findings that are specific to the dialect. If the server refuses the query, that is a finding too. If
+// it does not answer, that is an error, because it says nothing about how the node is set up.
+func (t nodeDialect) survey(ctx context.Context, s *postgres.Server) ([]topology.Finding, error) {
 	p := t.plugged()
 	if p == nil {
-		return nil
+		return nil, nil
 	}
 	var raw json.RawMessage
 	err := s.JSON(ctx, &raw, p.Survey())
@@ -118,6 +118,8 @@ func (t nodeDialect) survey(ctx context.Context, s *postgres.Server) []topology.
 	}
 	switch {
 	case err == nil:
+	case ctx.Err() != nil, topology.ClassOf(err) == topology.Transient:
+		return nil, err
 	case t.catalogsDiffer(err):
 		out = append(out, t.unknownCatalogs(ctx, s, err))
 	default:
@@ -126,7 +128,7 @@ func (t nodeDialect) survey(ctx context.Context, s *postgres.Server) []topology.
 			Remedy: "let Healer's role read the extension's schema",
 		})
 	}
-	return out
+	return out, nil
 }
 
 // Format returns the Format of the source's stream from which the target gets the lost node's missing transactions. It returns

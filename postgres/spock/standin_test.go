@@ -434,3 +434,22 @@ func TestUnknownCatalogs(t *testing.T) {
 		})
 	}
 }
+
+// A node that stops answering during the survey could not be read. Only a refusal is a finding about its setup.
+func TestFailedSurvey(t *testing.T) {
+	for what, c := range map[string]struct{ sql, finding string }{
+		"no answer in time": {sql: `PERFORM pg_sleep(60)`},
+		"the session ends":  {sql: `PERFORM pg_terminate_backend(pg_backend_pid())`},
+		"a refusal":         {sql: `RAISE insufficient_privilege`, finding: "survey"},
+	} {
+		t.Run(what, func(t *testing.T) {
+			s := newStandin(t, 6)
+			s.observed()
+			s.exec(`CREATE OR REPLACE FUNCTION spock.spock_version() RETURNS text LANGUAGE plpgsql AS $$ BEGIN ` + c.sql + `; RETURN '6.0.0'; END $$`)
+			n := s.engine.Observe(s.Context(), "n2")
+			if f, _ := n.Blocked(); n.Reachable != (c.finding != "") || f.Code != c.finding {
+				t.Errorf("reachable: %v (%s), findings: %+v; want finding %q", n.Reachable, n.Problem, n.Findings, c.finding)
+			}
+		})
+	}
+}
