@@ -87,7 +87,7 @@ func (s walSettings) read(of topology.Identity, own topology.NodeState) *walRead
 	if !of.Known() {
 		return nil
 	}
-	free, err := disk.Space{}, errors.New("Healer's role needs pg_read_all_settings to read data_directory")
+	free, err := disk.Space{}, errors.New("to read data_directory, Healer's role needs pg_read_all_settings")
 	if s.Directory != "" {
 		free, err = disk.FreeForWAL(s.Directory, of.SystemID)
 	}

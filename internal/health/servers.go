@@ -83,8 +83,10 @@ func unproven(f Facts, n topology.NodeState) []Finding {
 func clusterSize(f Facts) []Finding {
 	switch {
 	case len(f.Config.Nodes) == 1:
-		return []Finding{{Code: "single_node", Severity: Info, Detail: "the cluster has only one node, so nothing is replicated yet",
-			Remedy: "healer node add NAME --dsn DSN --dry-run"}}
+		return []Finding{{
+			Code: "single_node", Severity: Info, Detail: "the cluster has only one node, so nothing is replicated yet",
+			Remedy: "healer node add NAME --dsn DSN --dry-run",
+		}}
 	case len(f.Config.Nodes) == 2 && len(f.Config.Witnesses) == 0:
 		return []Finding{{
 			Code: "no_witness", Severity: Warning,

@@ -167,7 +167,7 @@ func (e *Engine) Replayable(ctx context.Context, node string, sub topology.Subsc
 		return nil, &topology.Fault{
 			Code: "apply_fails", Node: node,
 			Hint: "delete the conflicting row on " + node + " alone, because a plain DELETE would reach all nodes: docs/troubleshooting.md#changing-a-row-on-one-node",
-			Err:  fmt.Errorf("Healer cannot resolve duplicates for subscription %q, because %s", sub.Name, why),
+			Err:  fmt.Errorf("cannot resolve duplicates for subscription %q, because %s", sub.Name, why),
 		}
 	}
 	return e.Tables(ctx, node, sub)

@@ -57,7 +57,7 @@ func dsnLike(other, given string) (dsn string, at postgres.Endpoint, err error) 
 		return "", at, err
 	}
 	if len(own.Without(conninfo.Secrets()...)) < len(own) {
-		return "", at, errors.New("Healer does not write passwords into the configuration file: use passfile=FILE, or add the node to the file yourself")
+		return "", at, errors.New("the connection string has a password, and Healer does not write passwords into the configuration file: use passfile=FILE, or add the node to the file yourself")
 	}
 	like, err := conninfo.Parse(other)
 	if err != nil {

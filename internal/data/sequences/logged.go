@@ -79,7 +79,7 @@ func filledBy(all []*guess) map[tableColumn]*guess {
 
 func (h *handover) readHistory(ctx context.Context, fills map[tableColumn]*guess) error {
 	if h.history == nil {
-		return errors.New("Healer does not retain recent WAL")
+		return errors.New("no recent WAL is retained")
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyWithin)
 	defer cancel()

@@ -90,8 +90,10 @@ func (m *Monitor) heldCause(ctx context.Context, obs topology.Observation, f top
 	if c, found := m.blocker(ctx, obs, f); found {
 		return c
 	}
-	return topology.Cause{Kind: topology.CauseDuplicateKey, Detail: "Healer has stopped the subscription at duplicate rows that need an operator's decision",
-		Remedy: "healer link heal"}
+	return topology.Cause{
+		Kind: topology.CauseDuplicateKey, Detail: "Healer has stopped the subscription at duplicate rows that need an operator's decision",
+		Remedy: "healer link heal",
+	}
 }
 
 // cause finds out why a link has shown no work for too long.

@@ -114,7 +114,7 @@ func (l *Laggard) lockFault(err error) error {
 	}
 	return &topology.Fault{
 		Class: topology.Transient, Code: "lock_lingers", Node: l.Target,
-		Err: fmt.Errorf("Healer's previous apply session was disconnected, but still holds its lock: %w", err),
+		Err: fmt.Errorf("the previous apply session of Healer was disconnected, but still holds its lock: %w", err),
 	}
 }
 

@@ -30,8 +30,8 @@ func (r *Run) mark(ctx context.Context, conn *pgconn.PgConn, node string, change
 	var names []string
 	for _, m := range append(columns, mark.Schema{}) {
 		for _, m.Peer = range r.Config.Names() {
-			m.XID = uint32(xid)
-			if m.Peer != node { //nolint:gosec // an xid
+			m.XID = uint32(xid) //nolint:gosec // an xid
+			if m.Peer != node {
 				names = append(names, m.Name(r.Servers[node].Database()))
 			}
 		}

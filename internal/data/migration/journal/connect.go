@@ -204,7 +204,7 @@ func install(n topology.NodeState, s State) ([]call, error) {
 	}
 	return nil, &topology.Fault{
 		Class: topology.Permanent, Code: CodeMissing, Node: n.Name, Hint: "run the output of healer grants on " + n.Name + " as a superuser",
-		Err: fmt.Errorf("Healer's event triggers are not installed on %s, and Healer's role is not allowed to install them", n.Name),
+		Err: fmt.Errorf("the event triggers are not installed on %s, and Healer's role is not allowed to install them", n.Name),
 	}
 }
 

@@ -205,8 +205,8 @@ func (c *Catalog) parse(logged *Relation, got db.Rows) (p Present, attrs []attri
 		if name := (topology.TableName{Schema: string(r[1]), Name: string(r[2])}); name != p.Rel.Table {
 			p.Rel.Table, p.By = name, append(p.By, named)
 		}
-		a.typ = uint32(typ)
-		if db.IsTrue(r[6]) || db.IsTrue(r[7]) && a.altered.XID != int64(c.stream.xid) { //nolint:gosec // an OID
+		a.typ = uint32(typ) //nolint:gosec // an OID
+		if db.IsTrue(r[6]) || db.IsTrue(r[7]) && a.altered.XID != int64(c.stream.xid) {
 			a.era = eraBefore
 		}
 		if !a.dropped {

@@ -17,13 +17,19 @@ const (
 func Confirmers() []string { return []string{Physical, HealerQuorum, HealerShared} }
 
 // The disks.
-const OwnDisk, SlowDisk = "this machine's", "flush of 1 ms"
+const (
+	OwnDisk  = "this machine's"
+	SlowDisk = "flush of 1 ms"
+)
 
 // Disks returns both.
 func Disks() []string { return []string{OwnDisk, SlowDisk} }
 
 // How many clients commit at once, and how many rows a large transaction has.
-const ManyClients, LargeRows = 16, 100_000
+const (
+	ManyClients = 16
+	LargeRows   = 100_000
+)
 
 // Speed is one run of commits that wait for one of two other servers. The times are means, in milliseconds.
 type Speed struct {
