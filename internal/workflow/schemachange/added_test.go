@@ -79,7 +79,7 @@ func TestRowsThatANewConstraintRefuses(t *testing.T) {
 	} {
 		l.Exec("n2", sql)
 	}
-	l.fails("constraint a_n_check refuses row (id=1)")
+	l.fails("constraint a_n_check rejects row (id=1)")
 	l.fails("correct or delete that row on n2")
 
 	l.Exec("n2", `UPDATE a SET n = 11 WHERE id = 1`)

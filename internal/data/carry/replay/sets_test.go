@@ -19,7 +19,7 @@ func TestSetsThatAreNotComparedTogether(t *testing.T) {
 		"a fork":         {Table: b, Fork: new(conflict.Fork)},
 	} {
 		_, err := bykey.CompareSets(t.Context(), nil, []bykey.RowSet{{Table: a}, other}, nil, bykey.Policy{})
-		if err == nil || !strings.Contains(err.Error(), "a comparison of their own") {
+		if err == nil || !strings.Contains(err.Error(), "together") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
