@@ -288,7 +288,7 @@ func TestAdvisedPlanIsApproved(t *testing.T) {
 	if got := kinds()[events.RecoveryStarted]; got != 0 {
 		t.Errorf("%d recoveries were started", got)
 	}
-	if got := c.mustSteer("n3", api.Approve, api.SteerRequest{Recovery: r.Recovery, Plan: r.Plan}); !strings.Contains(got.Said, "n3 gets (") {
+	if got := c.mustSteer("n3", api.Approve, api.SteerRequest{Recovery: r.Recovery, Plan: r.Plan}); !strings.Contains(got.Said, "n3 gets the transactions of n1") {
 		t.Errorf("it is said: %q", got.Said)
 	}
 	c.recovered("n2", "n1", "n2", "n3")
