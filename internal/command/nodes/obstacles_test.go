@@ -38,7 +38,7 @@ func TestAddListsAllObstacles(t *testing.T) {
 
 	code, _, say := l.run(t.Context(), "", append(add, "--dry-run")...)
 	for _, named := range []string{
-		"without a key: Sh,op.log", `on n2: GRANT pg_read_all_stats TO "healer"`, `GRANT CREATE ON DATABASE "app" TO "app"`,
+		"are published: Sh,op.log", `on n2: GRANT pg_read_all_stats TO "healer"`, `GRANT CREATE ON DATABASE "app" TO "app"`,
 		"on n1: GRANT pg_create_subscription", `GRANT "app" TO "healer"`, "CREATE EXTENSION IF NOT EXISTS pg_stat_statements",
 		`ALTER DATABASE "app" SET "TimeZone" TO 'Asia/Tokyo'`, `SET "shop.secret" TO ...`,
 	} {

@@ -235,7 +235,7 @@ func TestRebuildRefused(t *testing.T) {
 	l.fails("pg_dump is needed to copy the schema", "rebuild", "n1", "--yes", "--pg-bin", none)
 	l.Must(os.WriteFile(filepath.Join(none, "pg_dump"), []byte("#!/bin/sh\necho 'pg_dump (PostgreSQL) 15.9'\n"), 0o755))
 	l.fails("is version 15 and cannot dump PostgreSQL 18", "rebuild", "n1", "--yes", "--pg-bin", none)
-	l.fails("it has not Odd.Name, public.account", "rebuild", "n1", "--yes", "--schema-prepared")
+	l.fails("these tables do not exist: Odd.Name, public.account", "rebuild", "n1", "--yes", "--schema-prepared")
 
 	programs, err := localpg.Find(18)
 	l.Must(err)
