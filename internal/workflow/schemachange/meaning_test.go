@@ -139,8 +139,8 @@ func TestOldValuesDoNotComeBack(t *testing.T) {
 	l.arrive("n3", "n1")
 	said := fmt.Sprint(l.sync())
 	for i, c := range changes {
-		named := regexp.MustCompile(`of public\.` + c.table + ` [^;]* = \(1\) \(2\) \(7\)(;| \(check)`).MatchString(said)
-		if proven := i >= len(conversions()); proven && strings.Contains(said, "of public."+c.table+" has") || !proven && !named {
+		named := regexp.MustCompile(`of public\.` + c.table + ` while [^;]*; [^;]* = \(1\) \(2\) \(7\)(;| \(check)`).MatchString(said)
+		if proven := i >= len(conversions()); proven && strings.Contains(said, "of public."+c.table+" ") || !proven && !named {
 			t.Errorf("%s: %s", c.table, said)
 		}
 	}
