@@ -252,7 +252,7 @@ func (v *vault) every(file, node string) {
 		"status -o json", "health --node n1", "doctor", "doctor -o json", "grants", "watch", "verify", "verify -o json", "version",
 		"events tail --from all --follow=false -o json --timeout 1s", "events tail --from all --follow=false --timeout 1s",
 		"gossip keygen --help", "node list", "node list -o json", "node drop NODE --dry-run --force", "node rebuild NODE --from n1 --dry-run", "node readmit NODE --dry-run",
-		"node add NODE --dry-run",
+		"node add NODE --dry-run", "node restore NODE --dry-run",
 		"node maintenance NODE --for 1s --dry-run", "node maintenance NODE --for 1s --dry-run --token-file /etc/hostname",
 		"pause --dry-run", "pause --dry-run -o json", "resume --dry-run", "quorum waive --dry-run", "quorum require --dry-run",
 		"recovery plan --failed NODE", "recovery plan --failed NODE -o json",
@@ -280,6 +280,7 @@ func (v *vault) every(file, node string) {
 		end()
 	}
 	v.healer(ctx, "init", "--dsn", "host=127.0.0.1 port=1 user=hx dbname=app password=wr0ng-s3cret-77", "--dry-run")
+	v.healer(ctx, "detach", "--dsn", "host=127.0.0.1 port=1 user=hx dbname=app password=wr0ng-s3cret-77", "--dry-run")
 }
 
 // pages are what an agent serves to everybody.
