@@ -14,6 +14,8 @@ type Unreplicated struct {
 	Slots []string `json:"slots"`
 	// Tables are the configuration tables of extensions that are not replicated.
 	Tables []string `json:"tables"`
+	// Indexes are those that a failed concurrent build has left invalid. No command could make them on another node.
+	Indexes []string `json:"indexes"`
 	// OIDsBehind are the nodes that could give a new large object the OID of one of the primary's.
 	OIDsBehind []string `json:"-"`
 }
@@ -44,6 +46,7 @@ func (u Unreplicated) Findings(accepted bool) (found []topology.Finding) {
 	add("the databases", u.Databases)
 	add("the replication slots", u.Slots)
 	add("changes to the extensions' tables", u.Tables)
+	add("the invalid indexes", u.Indexes)
 	if len(lost) == 0 {
 		return found
 	}

@@ -12,7 +12,14 @@ import (
 const unreplicatedSQL = `SELECT jsonb_build_object(` + besideTablesSQL + `,
 	'slots', ARRAY(SELECT slot_name FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary AND slot_name !~ '^pg_\d+_sync_' ORDER BY 1),
 	'tables', ARRAY(SELECT (pg_identify_object(c.tableoid, c.oid, 0)).identity FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig)
-		WHERE relkind = 'r' AND c.oid NOT IN (SELECT srrelid FROM pg_subscription_rel) ORDER BY 1))`
+		WHERE relkind = 'r' AND c.oid NOT IN (SELECT srrelid FROM pg_subscription_rel) ORDER BY 1),
+	'indexes', ARRAY(SELECT (pg_identify_object(c.tableoid, c.oid, 0)).identity FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+		WHERE NOT indisvalid AND relkind = 'i' AND NOT EXISTS (` + buildingSQL + `) ORDER BY 1))`
+
+// buildingSQL finds the lock that a concurrent build or drop holds on the table, whose index is invalid meanwhile. Any role can read
+// locks, but not the progress of other roles' commands.
+const buildingSQL = `SELECT FROM pg_locks JOIN pg_database d ON d.oid = database
+	WHERE datname = current_database() AND relation = indrelid AND mode = 'ShareUpdateExclusiveLock'`
 
 const besideTablesSQL = `'large_objects', EXISTS (SELECT FROM pg_largeobject_metadata),
 	'databases', ARRAY(SELECT quote_ident(datname) FROM pg_database

@@ -45,7 +45,13 @@ func TestWhatAFailoverLoses(t *testing.T) {
 	l.Exec("n1", "SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')")
 	l.Exec("n1", `SELECT lo_create(0); CREATE TABLE part_config (id int);
 		UPDATE pg_extension SET extconfig = ARRAY['part_config'::regclass, 'replicated'], extcondition = '{"", ""}' WHERE extname = 'plpgsql'`)
-	want := health.Unreplicated{LargeObjects: true, Databases: []string{"reports"}, Slots: []string{"debezium"}, Tables: []string{"public.part_config"}}
+	l.Exec("n1", `INSERT INTO replicated VALUES (0)`)
+	if l.Mesh.Exec(t.Context(), "n1", `CREATE INDEX CONCURRENTLY failed ON replicated ((1 / id))`) == nil {
+		t.Fatal("the index was built")
+	}
+	want := health.Unreplicated{
+		LargeObjects: true, Databases: []string{"reports"}, Slots: []string{"debezium"}, Tables: []string{"public.part_config"}, Indexes: []string{"public.failed"},
+	}
 	if diff := cmp.Diff(want, read()); diff != "" {
 		t.Error(diff)
 	}
