@@ -185,10 +185,10 @@ func TestOperatorsPauseCancelAndAcknowledge(t *testing.T) {
 		return nil
 	})
 	c.mustSteer("n3", api.Cancel, api.SteerRequest{Recovery: id, By: "ops"})
-	free()
 	if r := c.refused("cancelled", "n2"); !strings.Contains(r.Remedy, "healer recovery ack "+id) {
 		t.Errorf("%+v", r)
 	}
+	free() // only now: until n2 has heard of the order, its replay would go on, and rightly keep its mark
 	c.leftovers(1, "n2", "n3")
 	c.Eventually("every agent reports the cancelled run", func() error {
 		for _, r := range c.runs(id) {
