@@ -178,9 +178,10 @@ EITHER_PACKAGES := ./internal/command/recovery ./internal/agent
 .PHONY: test-spock
 test-spock: ## Run the tests that need Spock: HEALER_SPOCK_BINDIR=/usr/pgsql-17/bin
 	@: "$${HEALER_SPOCK_BINDIR:?name the bin directory of a PostgreSQL with Spock: make test-spock HEALER_SPOCK_BINDIR=/usr/pgsql-17/bin}"
-	export HEALER_SPOCK_BINDIR
-	go test -count 1 -v -timeout $(TEST_TIMEOUT) -p 1 -run '$(SPOCK_TESTS)' $(SPOCK_PACKAGES) $(ARGS)
-	HEALER_TEST_ENGINE=spock go test -count 1 -v -timeout $(TEST_TIMEOUT) -p 1 -run '$(EITHER_TESTS)' $(EITHER_PACKAGES) $(ARGS)
+	export HEALER_SPOCK_BINDIR $(TEST_ENV)
+	go test -count 1 -v $(TEST_FLAGS) -p 1 -run '$(SPOCK_TESTS)' $(SPOCK_PACKAGES) $(ARGS)
+	HEALER_TEST_ENGINE=spock go test -count 1 -v $(TEST_FLAGS) -p 1 -run '$(EITHER_TESTS)' $(EITHER_PACKAGES) $(ARGS)
+	go test -count 1 -v $(TEST_FLAGS) -p 1 -run '^(TestPrimaryMoves|TestWatcher)$$/^spock$$' ./internal/agent ./internal/data/migration/drift $(ARGS)
 
 # The seeds are fixed, so that what a change meets is not drawn anew for each.
 .PHONY: chaos
