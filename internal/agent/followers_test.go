@@ -28,9 +28,10 @@ END $$;
 CREATE TRIGGER trap BEFORE INSERT ON items FOR EACH ROW EXECUTE FUNCTION trap(); ALTER TABLE items ENABLE REPLICA TRIGGER trap;
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO PUBLIC`
 
-func TestNodesThatCannotFollow(t *testing.T) {
-	pgtest.Exhaustive(t)
-	c := newCluster(t, localpg.Options{Schema: []string{trap}}, nil)
+// newFollowers starts a cluster whose agents rebuild a node that cannot follow the primary, n1.
+func newFollowers(t *testing.T, schema ...string) *cluster {
+	t.Helper()
+	c := newCluster(t, localpg.Options{Schema: schema}, nil)
 	t.Setenv("PATH", c.Text("n1", "SELECT setting FROM pg_config WHERE name = 'BINDIR'")+":"+os.Getenv("PATH"))
 	c.cfg.Commit, c.cfg.Writers, c.cfg.Schema = config.CommitQuorum, config.WritersPrimary, config.Schema{Heal: config.HealSchema, Triggers: true}
 	c.cfg.Links.Heal, c.cfg.Recovery.Rebuild = config.HealLinks, config.ReadmitByAgents
@@ -38,6 +39,12 @@ func TestNodesThatCannotFollow(t *testing.T) {
 	c.selects(confirmers, "2")
 	c.selects("SELECT healer_ddl.active()", "true")
 	c.passes("n1", "/primary")
+	return c
+}
+
+func TestNodesThatCannotFollow(t *testing.T) {
+	pgtest.Exhaustive(t)
+	c := newFollowers(t, trap)
 	const rows = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM items"
 
 	// What only apply workers refuse, an agent applies, and the client is told "committed".
@@ -70,6 +77,39 @@ func TestNodesThatCannotFollow(t *testing.T) {
 	c.selects("SELECT count(*) FROM pg_subscription_rel WHERE srrelid = 'versions'::regclass", "2")
 	if journaltest.Schema(c.Lab, "n1") != journaltest.Schema(c.Lab, "n2") {
 		t.Error("n2 does not have the primary's schema")
+	}
+}
+
+// gated has a table whose copy waits for an advisory lock.
+const gated = `CREATE TABLE live (id serial PRIMARY KEY, v text); CREATE TABLE next (LIKE live INCLUDING INDEXES);
+CREATE FUNCTION gate() RETURNS boolean LANGUAGE sql AS 'SELECT pg_advisory_xact_lock_shared(7) IS NOT NULL';
+CREATE TABLE zone (id int PRIMARY KEY CHECK (public.gate()))`
+
+func TestMigrationsDuringARebuild(t *testing.T) {
+	pgtest.Exhaustive(t)
+	c := newFollowers(t, gated)
+	c.Must(<-c.commit("n1", "INSERT INTO zone VALUES (1); INSERT INTO live (v) VALUES ('old'); INSERT INTO next VALUES (1, 'copied')"))
+	c.selects("TABLE zone", "1")
+	gate, err := c.Mesh.Node("n3").Connect(t.Context())
+	c.Must(err)
+	c.Must(gate.PgConn().Exec(t.Context(), `BEGIN READ WRITE; SET LOCAL synchronous_commit = local; SET LOCAL healer_ddl.depth = 1;
+		CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'refused'; END $$;
+		CREATE TRIGGER refuse BEFORE INSERT ON live FOR EACH ROW EXECUTE FUNCTION refuse(); ALTER TABLE live ENABLE ALWAYS TRIGGER refuse;
+		COMMIT; SELECT pg_advisory_lock(7)`).Close())
+	c.Must(<-c.commit("n1", "INSERT INTO live VALUES (-1)"))
+	c.selects("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objid = 7 AND NOT granted", "1", "n3")
+	c.selects("SELECT concat((SELECT count(*) FROM live), ' ', v) FROM next", "2 copied", "n3")
+	const made = "SELECT 'zone'::regclass::oid::text"
+	first := c.Text("n3", made)
+
+	c.Must(<-c.commit("n1", "INSERT INTO next VALUES (2, 'before the swap')"))
+	c.Must(<-c.commit("n1", "DROP TABLE live; ALTER TABLE next RENAME TO live; CREATE TABLE fresh AS SELECT 1 AS n; INSERT INTO live VALUES (3, 'after it')"))
+	c.Must(gate.Close(t.Context()))
+	c.selects("SELECT string_agg(v, ', ' ORDER BY id) FROM live", "copied, before the swap, after it")
+	c.selects("TABLE fresh", "1")
+	c.statusHas()
+	if c.Text("n3", made) != first {
+		t.Error("the rebuild has begun again")
 	}
 }
 

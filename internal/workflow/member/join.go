@@ -116,15 +116,22 @@ func (r *run) subscribe(ctx context.Context, p engine.Pair, l engine.Link, from 
 			return 0, err
 		}
 	}
-	if r.journaled && p.From != r.source && p.To != r.source && r.othersStopped(ctx) {
-		// The two nodes may have different tables, which PostgreSQL would refuse. receiveRecords lists the subscriber's instead.
+	unconnected, err := r.listsOwnTables(ctx, p)
+	if err != nil {
+		return 0, err
+	}
+	if unconnected {
 		l.Options = append(slices.Clip(l.Options), "connect = false")
 	}
 	id, err := r.Engine.Join(ctx, p.To, l, from, replace)
 	if err != nil {
 		return 0, err
 	}
-	return id, r.receiveRecords(ctx, p.To, l)
+	err = r.receiveRecords(ctx, p.To, l)
+	if err == nil && unconnected && p.To == r.node {
+		err = r.receiveCopied(ctx, l)
+	}
+	return id, err
 }
 
 // progressOf returns the progress with which the node starts to replicate from a peer: the same as the other nodes have. The

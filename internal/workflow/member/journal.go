@@ -53,3 +53,22 @@ func (r *run) receiveRecords(ctx context.Context, node string, l engine.Link) er
 	}
 	return r.journal(node).Receive(ctx, r.state(node), l.Name)
 }
+
+// listsOwnTables reports whether a new subscription gets the subscriber's tables instead of the provider's. PostgreSQL refuses a
+// provider that has other tables, and it may have: a node that is being replaced has yet to apply the migrations that ran during its
+// copy, and the source's other subscribers may have stopped before a migration.
+func (r *run) listsOwnTables(ctx context.Context, p engine.Pair) (bool, error) {
+	if !r.journaled || !r.Fill.Replace || p.To == r.source || p.To != r.node && !r.othersStopped(ctx) {
+		return false, nil
+	}
+	return journal.CanListTables(ctx, r.Servers[p.To])
+}
+
+// receiveCopied makes a subscription of the node receive the tables that were copied to it.
+func (r *run) receiveCopied(ctx context.Context, l engine.Link) error {
+	var names []string
+	for _, t := range r.tables {
+		names = append(names, schema.QuoteTable(t.TableName))
+	}
+	return journal.ReceiveTables(ctx, r.Servers[r.node], l.Name, names)
+}

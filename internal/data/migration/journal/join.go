@@ -90,3 +90,15 @@ func (m Mesh) Receive(ctx context.Context, n topology.NodeState, subscription st
 	}
 	return run(ctx, m.Servers[n.Name], append(m.exempt(s, []string{subscription}), s.receiveBy(append(m.subscriptions(n), subscription))...))
 }
+
+// CanListTables reports whether a node's objects can give its tables to a subscription that was created with connect = false.
+// Those of earlier versions cannot, and the subscription would silently drop all rows.
+func CanListTables(ctx context.Context, s *postgres.Server) (bool, error) {
+	state, err := Read(ctx, s)
+	return state.Version == Version(), err
+}
+
+// ReceiveTables makes a disabled subscription, which already receives the journal, receive these tables too.
+func ReceiveTables(ctx context.Context, s *postgres.Server, subscription string, tables []string) error {
+	return s.Exec(ctx, "SELECT healer_ddl.receive_tables($1::text::name, $2::text[]::regclass[])", subscription, tables)
+}

@@ -93,6 +93,15 @@ BEGIN
 	PERFORM healer_ddl.pin_triggers();
 END $$;
 
+-- Has a disabled subscription receive these tables, as CREATE SUBSCRIPTION would have when the publisher had just these.
+CREATE OR REPLACE FUNCTION healer_ddl.receive_tables(subscription name, tables regclass[]) RETURNS void LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+	INSERT INTO pg_subscription_rel (srsubid, srrelid, srsubstate)
+	SELECT DISTINCT s.oid, rel::oid, 'r'::"char" FROM pg_subscription s JOIN healer_ddl.subscriptions() j ON j.id = s.oid, unnest(tables) rel
+	WHERE s.subname = subscription AND NOT s.subenabled AND pg_relation_is_publishable(rel)
+		AND NOT EXISTS (SELECT FROM pg_subscription_rel WHERE srsubid = s.oid AND srrelid = rel)
+$$;
+
 CREATE OR REPLACE FUNCTION healer_ddl.configure(settings jsonb, place integer) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET healer_ddl.depth = 1 AS $$
 BEGIN
