@@ -138,21 +138,21 @@ func (e Entry) compare(o Entry) int {
 // validate returns what makes the entry unusable.
 func (e Entry) validate() error {
 	if !regexp.MustCompile(`^[a-z][a-z_.]{0,31}$`).MatchString(string(e.Kind)) {
-		return fmt.Errorf("kind %q of an operator's command is not valid: use up to 32 of the characters [a-z_.]", e.Kind)
+		return fmt.Errorf("kind %q is not a valid type of command: it must begin with a letter and have at most 32 of the characters [a-z_.]", e.Kind)
 	}
 	for _, f := range []struct {
 		field, text string
 		most        int
 	}{{"subject", e.Subject, MaxSubject}, {"by", e.By, MaxBy}, {"reason", e.Reason, MaxReason}} {
 		if len(f.text) > f.most {
-			return fmt.Errorf("%s of an operator's command has %d bytes: use at most %d", f.field, len(f.text), f.most)
+			return fmt.Errorf("%s value is too long (%d bytes): use at most %d", f.field, len(f.text), f.most)
 		}
 		if strings.ContainsFunc(f.text, unicode.IsControl) {
 			return fmt.Errorf("%s %q has control characters: remove them", f.field, f.text)
 		}
 	}
 	if !e.Until.IsZero() && !e.Ended && !e.Until.After(e.At) {
-		return fmt.Errorf("until %s is not later than the start time %s: choose a later end time", e.Until.Format(time.RFC3339), e.At.Format(time.RFC3339))
+		return fmt.Errorf("until %s (the end time) is not later than the start time %s: choose a later end time", e.Until.Format(time.RFC3339), e.At.Format(time.RFC3339))
 	}
 	return nil
 }

@@ -195,7 +195,7 @@ func (o Options) validate() error {
 	// A probe that times out refreshes its evidence only after the timeout;
 	// were the evidence to expire sooner, a slow server would have none.
 	if r.EvidenceTTL <= t.ProbeInterval+t.ProbeTimeout {
-		return fmt.Errorf("detector: a probe's result expires after %s, but the next one may take %s: raise evidence_ttl, or lower probe_interval or probe_timeout",
+		return fmt.Errorf("detector: a health check's result expires after %s (evidence_ttl), but the next result can take up to %s to arrive: raise evidence_ttl, or lower probe_interval or probe_timeout",
 			r.EvidenceTTL, t.ProbeInterval+t.ProbeTimeout)
 	}
 	return nil

@@ -64,7 +64,7 @@ func entryEvent(cluster string, e Entry) (events.Event, error) {
 		case e.Plan != nil:
 			e.Plan = nil
 		default:
-			return events.Event{}, fmt.Errorf("journal entry %d of run %s is too large to publish (%d bytes)", e.Seq, e.Run, len(b))
+			return events.Event{}, fmt.Errorf("progress record %d of run %s is too large to publish as an event (%d bytes)", e.Seq, e.Run, len(b))
 		}
 	}
 }

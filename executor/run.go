@@ -213,10 +213,10 @@ func (r *run) observe(ctx context.Context, p planner.Plan) (StepState, Result, e
 		return "", Result{}, f
 	}
 	if next.ID != p.ID {
-		return "", Result{}, topology.Faultf(topology.Permanent, CodeWrongPlan, "the plan changed during the run: its ID is now %s instead of %s", next.ID, p.ID)
+		return "", Result{}, topology.Faultf(topology.Permanent, CodeWrongPlan, "the recovery was stopped because its plan no longer applies: checking the nodes again gave plan %s instead of %s", next.ID, p.ID)
 	}
 	if !next.Fenced && !newFences(p, next) {
-		return "", Result{}, topology.Faultf(topology.Transient, CodeNotFenced, "a subscription to the failed node that Healer had disabled is no longer disabled")
+		return "", Result{}, topology.Faultf(topology.Transient, CodeNotFenced, "the recovery cannot continue yet: Healer disabled the subscriptions to the failed node, but one of them is no longer disabled")
 	}
 	r.mu.Lock()
 	r.next = &next
@@ -262,7 +262,7 @@ func (r *run) adoptNewPlan() {
 		if r.rounds >= maxRounds {
 			o.State = StepFailed
 			o.Err = topology.Faultf(topology.Transient, CodeNotFenced,
-				"the recovery plan was remade %d times, and each time another node was still replicating from the failed node", r.rounds)
+				"could not stop all replication from the failed node: in each of %d attempts, Healer found yet another subscription to it that had to be disabled", r.rounds)
 			r.out[s.ID] = o
 		}
 	}

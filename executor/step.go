@@ -57,7 +57,7 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	}
 	h, ok := r.cfg.Handlers[s.Kind]
 	if !ok {
-		return "", Result{}, topology.Faultf(topology.Permanent, "unknown_step", "no handler for steps of kind %q", s.Kind)
+		return "", Result{}, topology.Faultf(topology.Permanent, "unknown_step", "internal error: this version of Healer cannot run a plan step of type %q", s.Kind)
 	}
 	done, evidence, err := h.Check(ctx, p, s)
 	if err != nil {
@@ -90,7 +90,7 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	case !done:
 		return "", res, &topology.Fault{
 			Class: topology.Transient, Code: CodeNotDone, Node: s.Node,
-			Err: fmt.Errorf("step %s ran without an error, but its result is not visible on the server: %s", s.Kind, evidence),
+			Err: fmt.Errorf("step %s reported no error, but a check afterwards shows that it did not take effect: %s", s.Kind, evidence),
 		}
 	}
 	return StepDone, res, nil
@@ -164,7 +164,7 @@ func (r *run) lostOf(p planner.Plan, s planner.Step) *topology.Fault {
 			}
 			return &topology.Fault{
 				Class: topology.Transient, Code: CodeNodeLost, Node: n, Hint: hint,
-				Err: fmt.Errorf("%s was declared failed during step %s", n, s.Kind),
+				Err: fmt.Errorf("node %s was declared failed, so step %s was aborted", n, s.Kind),
 			}
 		}
 	}

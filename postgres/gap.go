@@ -75,7 +75,7 @@ func (s *Server) UnmarkGap(ctx context.Context, lost string, to topology.LSN) er
 			if g.To > to {
 				return &topology.Fault{
 					Class: topology.Conflict, Code: "gap_grew", Node: s.name,
-					Err: fmt.Errorf("the recovery of %s now extends to LSN %v, but is verified only up to %v", lost, g.To, to),
+					Err: fmt.Errorf("cannot mark the recovery of %s as finished: another agent or command has extended it to LSN %v, and this run has verified it only up to %v", lost, g.To, to),
 				}
 			}
 			if err := DropMark(ctx, tx, g.Mark); err != nil {

@@ -118,7 +118,7 @@ func (c Config) validate() error {
 		return fmt.Errorf("gossip: the cluster's name %q is empty or too long", c.Cluster)
 	}
 	if _, ok := c.member(c.Self); !ok {
-		return fmt.Errorf("gossip: %q is not one of the members", c.Self)
+		return fmt.Errorf("gossip: this agent's name %q is not one of the cluster's configured members", c.Self)
 	}
 	return nil
 }

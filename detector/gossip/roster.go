@@ -78,7 +78,7 @@ func (r *roster) claim(name string, c Instance) (current Instance, err error) {
 	defer r.mu.Unlock()
 	if name == r.name {
 		if c.ID != "" && c.ID != r.self.ID && c.Addr != r.self.Addr {
-			return r.self, fmt.Errorf("another agent claims the name %q, which is the name of this agent", name)
+			return r.self, fmt.Errorf("another agent is trying to join the cluster under this agent's name, %q: run only one agent per node", name)
 		}
 		return Instance{}, nil
 	}

@@ -87,7 +87,7 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		o.Name = "healer-" + o.Agent
 	}
 	if o.Dir == "" || o.Replicas < 1 {
-		return nil, &topology.Fault{Code: "nats_options", Node: o.Agent, Err: errors.New("the event bus needs a directory for its outbox, and at least one replica of the NATS stream")}
+		return nil, &topology.Fault{Code: "nats_options", Node: o.Agent, Err: errors.New("cannot set up event publishing: no directory is set for unsent events, or the NATS stream's replica count is below 1")}
 	}
 	box, err := outbox.Open(o.Dir, outbox.Limits{Messages: o.MaxEvents, Bytes: o.MaxBytes}, log)
 	if err != nil {

@@ -179,7 +179,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	case <-s.stopped:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("NATS server has not stopped: %w", context.Cause(ctx))
+		return fmt.Errorf("gave up waiting for the embedded NATS server to shut down: %w", context.Cause(ctx))
 	}
 }
 

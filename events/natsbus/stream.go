@@ -154,7 +154,7 @@ func (s *stream) ensure(ctx context.Context) (int, error) {
 		return 0, fmt.Errorf("NATS stream %s belongs to another cluster: it has the subjects %v; rename the cluster, or remove the stream", s.name, have.Subjects)
 	}
 	if info.Cluster != nil && info.Cluster.Leader == "" {
-		return have.Replicas, fmt.Errorf("stream %s has no leader now", s.name)
+		return have.Replicas, fmt.Errorf("NATS stream %s, which stores Healer's events, currently has no leader", s.name)
 	}
 	if have.Replicas >= s.want.Replicas {
 		return have.Replicas, nil

@@ -80,7 +80,7 @@ func (g *Group) UnknownProvider() error {
 		for _, to := range g.Nodes {
 			if sub, unknown := to.UnknownTo(from.Name); unknown {
 				return topology.Faultf(topology.Transient, topology.FindingLinkUnknown,
-					"it is not known yet which node subscription %s on %s reads from: it may be %s", sub.Name, to.Name, from.Name)
+					"the publisher of subscription %s on %s has not been identified yet; it may be %s", sub.Name, to.Name, from.Name)
 			}
 		}
 	}

@@ -222,7 +222,7 @@ func (e *Engine) Unfence(ctx context.Context, node string, fence topology.Fence)
 	}
 	m, ok := mark.ParseFence(s.Database(), fence.Mark)
 	if !ok {
-		return topology.Faultf(topology.Permanent, "bad_mark", "replication origin %q is not Healer's record of a fenced subscription in database %s", fence.Mark, s.Database())
+		return topology.Faultf(topology.Permanent, "bad_mark", "cannot enable the subscription again: replication origin %q is not one that Healer creates when it disables a subscription in database %s", fence.Mark, s.Database())
 	}
 	t, err := e.dialectOf(ctx, s)
 	if err != nil {

@@ -55,7 +55,7 @@ func takeOverTx(ctx context.Context, tx postgres.Tx, s *postgres.Server, t nodeD
 	case len(now.fences) > 0:
 		err = &topology.Fault{
 			Class: topology.Conflict, Code: "fenced_otherwise", Node: s.Name(), Hint: "wait for the recovery to finish",
-			Err: fmt.Errorf("subscription %q is disabled, because %s is fenced off", now.name, sub.Provider),
+			Err: fmt.Errorf("cannot work on subscription %q now: it is disabled until its publisher, %s, rejoins the cluster", now.name, sub.Provider),
 		}
 	case marked && m.Via != as.Via:
 		err = takeoverChanged(s.Name(), sub)

@@ -163,10 +163,10 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 		errs = append(errs, fmt.Errorf("--verify cannot be used with --engine %s: it needs PostgreSQL's built-in replication", f.engine))
 	}
 	if f.failovers && (f.verify || f.plot != "" || d.Engine != "") {
-		errs = append(errs, errors.New("--failovers cannot be used with --plot, --verify or --engine: it chooses its own faults, and needs PostgreSQL's built-in replication"))
+		errs = append(errs, errors.New("--failovers cannot be used with --plot, --verify or --engine: it injects its own kind of faults, and needs PostgreSQL's built-in replication"))
 	}
 	if f.stalls && (f.failovers || f.verify || f.plot != "" || d.Engine != "") {
-		errs = append(errs, errors.New("--stalls cannot be used with --failovers, --plot, --verify or --engine: it chooses its own faults, and needs PostgreSQL's built-in replication"))
+		errs = append(errs, errors.New("--stalls cannot be used with --failovers, --plot, --verify or --engine: it injects its own kind of faults, and needs PostgreSQL's built-in replication"))
 	}
 	d.HandsOff, d.Deploys = f.handsOff || f.deploys, f.deploys
 	if d.HandsOff && (f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {
@@ -176,7 +176,7 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 	d.Primary = f.primary
 	if d.Primary && (d.HandsOff || f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {
 		errs = append(errs, errors.New("--primary cannot be used with --hands-off, --deploys, --stalls, --failovers, --plot, "+
-			"--verify or --engine: it chooses its own faults, and needs PostgreSQL's built-in replication"))
+			"--verify or --engine: it injects its own kind of faults, and needs PostgreSQL's built-in replication"))
 	}
 	d.Overlaps = f.overlaps
 	if f.overlaps && (config.Commit(f.commit) != config.CommitQuorum || f.writers == "all" || f.absences || f.lasting != 0) {
@@ -290,7 +290,7 @@ func (f soakFlags) run(cmd *cobra.Command, d scenario.Drawing) error {
 	case f.overlaps && t.NeedPerson > 0:
 		return violated("%d of %d runs needed a person; see %s", t.NeedPerson, t.Runs, f.keep)
 	case t.Troubled > 0:
-		return fmt.Errorf("%d of %d runs could not be evaluated; see %s", t.Troubled, t.Runs, f.keep)
+		return fmt.Errorf("%d of %d test runs ended with an error, so they neither passed nor failed; see %s", t.Troubled, t.Runs, f.keep)
 	}
 	if f.output == "table" {
 		fmt.Fprintf(cmd.OutOrStdout(), "%d runs, no violation\n", t.Runs)
@@ -410,7 +410,7 @@ func (f soakFlags) replay(cmd *cobra.Command, s *scenario.Scenario, times int) e
 			return err
 		}
 		if l.Trouble != "" {
-			return fmt.Errorf("the run of scenario %s could not be evaluated: %s", s.Name, l.Trouble)
+			return fmt.Errorf("the test run of scenario %s ended with an error, so it neither passed nor failed: %s", s.Name, l.Trouble)
 		}
 		broken = append(broken, l.Violations...)
 	}

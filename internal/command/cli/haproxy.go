@@ -119,7 +119,7 @@ func serversOf(c *config.Config, given map[string]string) (out []haproxy.Server,
 			s.Postgres, err = addressIn(n.DSN)
 			if err != nil {
 				return nil, &hinted{
-					code: exitError, err: fmt.Errorf("cannot take an address for HAProxy from the dsn of %s: %w", n.Name, err),
+					code: exitError, err: fmt.Errorf("cannot determine the server address for HAProxy from the dsn of %s: %w", n.Name, err),
 					hint: "give the address that leads to the node's writable server: --server " + n.Name + "=HOST:PORT",
 				}
 			}
@@ -143,7 +143,7 @@ func addressIn(dsn string) (string, error) {
 	case err != nil:
 		return "", err
 	case len(hosts) > 1:
-		return "", fmt.Errorf("the dsn lists %d hosts, and HAProxy cannot tell which is the standby", len(hosts))
+		return "", fmt.Errorf("the dsn lists %d hosts, but HAProxy needs exactly one address per node", len(hosts))
 	}
 	host := cmp.Or(hosts[0].Addr, hosts[0].Name)
 	if strings.HasPrefix(host, "/") || strings.HasPrefix(host, "@") {

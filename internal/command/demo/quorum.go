@@ -35,7 +35,7 @@ func (r *run) signUp(ctx context.Context) (_ string, err error) {
 	}
 	err = poll(ctx, func(context.Context) error {
 		if n := len(r.signUps.Acknowledged()); n < leastSignUps {
-			return fmt.Errorf("only %d of the %d commits needed have been acknowledged to the client", n, leastSignUps)
+			return fmt.Errorf("only %d commits have been acknowledged to the demo's client, and the demo needs %d to continue", n, leastSignUps)
 		}
 		return nil
 	})

@@ -212,7 +212,7 @@ func (r *run) makeGap(ctx context.Context) (string, error) {
 		}
 	}
 	if err := r.hasApplied(ctx, late, node, at); err == nil {
-		return "", errors.New(late + " received the rows that it should have missed: the link was not cut")
+		return "", errors.New(late + " still received the test rows, so the demo failed to cut its replication link")
 	}
 	return fmt.Sprintf("%d rows in %d transactions are missing on %s", r.burst.Rows, r.burst.Transactions, late), nil
 }
@@ -241,7 +241,7 @@ func (r *run) hasApplied(ctx context.Context, node, origin string, at topology.L
 	}
 	has, err := topology.ParseLSN(text)
 	if err == nil && has < at {
-		err = fmt.Errorf("%s has applied the changes of %s only up to %s, not yet up to %s", node, origin, has, at)
+		err = fmt.Errorf("%s has applied the changes from %s only up to LSN %s, and has not yet reached LSN %s", node, origin, has, at)
 	}
 	return err
 }

@@ -97,7 +97,7 @@ func (r *run) subscribe(ctx context.Context) error {
 		if err := r.agentsEnded(); err != nil {
 			return err
 		}
-		return errors.New("no agent's NATS server answers")
+		return errors.New("cannot connect to the NATS server of any agent")
 	})
 	if err != nil {
 		return err
@@ -147,7 +147,7 @@ func (r *run) startWorkload(ctx context.Context) (string, error) {
 	err := poll(ctx, func(context.Context) error {
 		for _, s := range r.work.Stats() {
 			if s.Transactions < 100 {
-				return fmt.Errorf("the workload on %s has run only %d of the 100 transactions needed", s.Node, s.Transactions)
+				return fmt.Errorf("the demo's workload on %s has run only %d transactions, and the demo needs 100 to continue", s.Node, s.Transactions)
 			}
 		}
 		return nil

@@ -61,7 +61,7 @@ func (w *watcher) await(ctx context.Context, since time.Time, kind events.Kind, 
 		select {
 		case <-more:
 		case <-ctx.Done():
-			return arrival{}, fmt.Errorf("no %s event for %s has arrived%s: %w", kind, node, obstacles(seen, since), context.Cause(ctx))
+			return arrival{}, fmt.Errorf("gave up waiting for the agents to report event %s for node %s%s: %w", kind, node, obstacles(seen, since), context.Cause(ctx))
 		}
 	}
 }

@@ -51,7 +51,7 @@ Exits 1 if a sequence could not be set or a node could not be read.`),
 		Example: "  healer node promoted n1 --config healer.yaml --dry-run\n  healer node promoted n1 --config healer.yaml on_role_change primary n1",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 && len(args) != 4 {
-				return cli.Usage(cmd, fmt.Errorf("`%s` needs the NAME of one node, alone or before Patroni's ACTION, ROLE and SCOPE", cmd.CommandPath()))
+				return cli.Usage(cmd, fmt.Errorf("`%s` needs the NAME of one node, optionally followed by Patroni's callback arguments ACTION, ROLE and SCOPE", cmd.CommandPath()))
 			}
 			return nil
 		},

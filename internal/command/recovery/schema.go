@@ -147,12 +147,12 @@ func (m *cluster) readSchemas(ctx context.Context, o schemaOrder, w planner.Worl
 		memory, err = agreed.Open(agreed.File(o.dataDir))
 		if err != nil || memory.Empty() {
 			return nil, q, &topology.Fault{
-				Code: "schema_unknown", Err: errors.Join(fmt.Errorf("%s has no record of the last schema that the nodes had in common", o.dataDir), err),
+				Code: "schema_unknown", Err: errors.Join(fmt.Errorf("cannot tell which node changed its schema: directory %s has no record of the last schema that the nodes had in common", o.dataDir), err),
 				Hint: "point --data-dir at an agent's data directory; or name the node that has the changes: healer schema sync --from NODE --dry-run",
 			}
 		}
 	} else if !slices.Contains(sound, o.from) {
-		return nil, q, &topology.Fault{Code: string(planner.NodeNotReady), Node: o.from, Hint: "healer status", Err: errors.New("the node is not taking part in replication at the moment")}
+		return nil, q, &topology.Fault{Code: string(planner.NodeNotReady), Node: o.from, Hint: "healer status", Err: errors.New("cannot copy schema changes from this node, because it is not a fully replicating member of the cluster at the moment")}
 	}
 	for _, node := range followers {
 		now, err := schemachange.Read(ctx, m.Servers[node], m.Config.Schema.Local, nil)

@@ -107,7 +107,7 @@ func openAgents(dir, id string, agent api.Repairs) (*saved.File, error) {
 	}
 	return nil, &topology.Fault{
 		Code: "repair_elsewhere", Hint: "run the command there, as root or as the agent's user",
-		Err: fmt.Errorf("cannot read the saved rows from here: the agent of %s keeps those of repair %s on host %s, in %s", agent.Agent, id, agent.Repairs[0].Host, dir),
+		Err: fmt.Errorf("cannot read the saved rows from here: the agent of %s saved the rows of repair %s on host %s, in directory %s", agent.Agent, id, agent.Repairs[0].Host, dir),
 	}
 }
 

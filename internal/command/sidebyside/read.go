@@ -111,7 +111,7 @@ func (r reader) read(ctx context.Context, at place, keyColumns []string, keys []
 	}
 	t := r.tables[at]
 	if t == nil || t.KeyOn(keyColumns) == nil {
-		return fmt.Errorf("the node has no table %s, or the table there lacks the key that identifies the row", at.table)
+		return fmt.Errorf("table %s does not exist on the node, or lacks the key by which the row is looked up", at.table)
 	}
 	columns := t.Stored()
 	for _, f := range into {

@@ -35,7 +35,7 @@ type source interface {
 func sourceOf(cmd *cobra.Command, file, addr string, check config.DSNCheck) (source, error) {
 	switch {
 	case addr != "" && file != "":
-		return nil, cli.Usage(cmd, errors.New("--api names one agent: it does not go with --config"))
+		return nil, cli.Usage(cmd, errors.New("--api names the one agent to watch, so it does not go with --config: use only one of the two"))
 	case addr != "":
 		at, err := cli.AgentAddr(cmd, addr)
 		if err != nil {

@@ -114,7 +114,7 @@ func (l *Laggard) lockFault(err error) error {
 	}
 	return &topology.Fault{
 		Class: topology.Transient, Code: "lock_lingers", Node: l.Target,
-		Err: fmt.Errorf("the previous apply session of Healer was disconnected, but still holds its lock: %w", err),
+		Err: fmt.Errorf("cannot resume replaying transactions yet: Healer's previous connection broke, and its backend probably still holds the lock for the replay: %w", err),
 	}
 }
 

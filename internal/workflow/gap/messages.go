@@ -59,7 +59,7 @@ func (r *Replayer) applyMessage(ctx context.Context, p planner.Plan, l *Laggard,
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "message_in_gap", Node: l.Target,
 		Hint: fmt.Sprintf("on %s: %s SELECT pg_replication_origin_create('%s'); and run the recovery again", l.Target, by, mark),
-		Err:  fmt.Errorf("transaction %s from %s contains a queued message that Healer cannot replay: %s", lsn, p.Node, c.Stop),
+		Err:  fmt.Errorf("transaction %s from %s contains a queued pglogical or Spock command that Healer cannot replay: %s", lsn, p.Node, c.Stop),
 	}
 }
 
@@ -79,7 +79,7 @@ func (r *Replayer) applyDDL(ctx context.Context, p planner.Plan, l *Laggard, c e
 	r.Log.Info("replayed a DDL statement of the failed node on a node that had missed it", "node", l.Target, "of", p.Node, "what", c.Stop)
 	return &topology.Fault{
 		Class: topology.Transient, Code: "ddl_applied", Node: l.Target, Hint: "no action needed",
-		Err: fmt.Errorf("the replay on %s must restart, because it has just applied a DDL statement from %s", l.Target, p.Node),
+		Err: fmt.Errorf("Healer has applied on %s a DDL statement from %s, and must restart the replay of the missing transactions with the new table definitions", l.Target, p.Node),
 	}
 }
 

@@ -34,7 +34,7 @@ func (s *attempt) awaitOthers(ctx context.Context, pairs []engine.Pair) (blocked
 			case sub.TakenOver() && s.options.adopts(sub.Takeover.Cause):
 				return true // no other attempt is running
 			case sub.Takeover.Cause == topology.CauseSchema:
-				hopeless = fmt.Errorf("link %s -> %s waits for a schema change", sub.Provider, node)
+				hopeless = fmt.Errorf("link %s -> %s cannot catch up until the subscriber has a table or column that the publisher sends", sub.Provider, node)
 			case sub.TakenOver() || !workerless(sub):
 			case s.options.Migrated || s.resolver.atDuplicate(ctx, obs, node, sub):
 				return true

@@ -282,7 +282,7 @@ func (r *filling) snapshot(ctx context.Context) (*postgres.Snapshot, map[string]
 	}
 	return nil, nil, &topology.Fault{
 		Class: topology.Transient, Code: "source_moved", Node: r.source, Hint: "run the command again",
-		Err: errors.New("cannot take a consistent snapshot of the source node: on every attempt, it applied replicated changes while its snapshot was being taken"),
+		Err: errors.New("cannot take a consistent snapshot of the source node: its subscriptions were still applying changes during every attempt"),
 	}
 }
 

@@ -31,7 +31,7 @@ func (r *Run) checkProgressCommitted(ctx context.Context, p planner.Plan, node s
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: node,
 		Hint: "start the node that was the source of the interrupted recovery: it has the transaction",
-		Err: fmt.Errorf("a recovery of %s was interrupted on %s: cannot tell whether transaction %s was committed there, and no other surviving node has it",
+		Err: fmt.Errorf("a recovery of the transactions from failed node %s was interrupted on %s: cannot tell whether the transaction at LSN %s was committed there, and no other surviving node has it",
 			p.Node, node, sub.Progress),
 	}
 }

@@ -117,7 +117,7 @@ func checkSameFences(planned, now planner.Plan) error {
 			return &topology.Fault{
 				Class: topology.Conflict, Code: string(planner.RecoveryUnfinished), Node: reader,
 				Hint: "nothing to do: the agents plan the rejoin again",
-				Err:  fmt.Errorf("%s was fenced off from %s after the rejoin was planned", reader, planned.Node),
+				Err:  fmt.Errorf("the rejoin plan is out of date: a recovery has since disabled the subscription of %s to %s", reader, planned.Node),
 			}
 		}
 	}

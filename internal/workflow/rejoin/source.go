@@ -69,7 +69,7 @@ func noSource(obs topology.Observation, node string) error {
 	fault := &topology.Fault{
 		Class: topology.Conflict, Code: string(planner.ComparisonWaits), Node: node,
 		Hint: "another node may have to rejoin first: see healer status",
-		Err:  fmt.Errorf("cannot rejoin the former primary %s yet: its unsent transactions must be checked against a node that continued without it, and none is available", node),
+		Err:  fmt.Errorf("cannot rejoin the former primary %s yet: the transactions that it never replicated must be checked against a node that continued without it after the failover, and no such node is available", node),
 	}
 	if len(down) > 0 {
 		fault.Err = fmt.Errorf("%w: start %s", fault.Err, strings.Join(down, ", "))
@@ -117,7 +117,7 @@ func (r *Run) checkHasAll(ctx context.Context, source string, nodes []string) er
 		}
 		if origin := lacksOf(from, n, now.Observation()); origin != "" {
 			return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits),
-				"the rejoin waits for the recovery of %[2]s, because %[1]s lacks transactions of %[2]s that %[3]s has", source, origin, name)
+				"the rejoin waits for the recovery of %[2]s, because it must copy rows from %[1]s, and %[1]s is still missing transactions from %[2]s that %[3]s has already applied", source, origin, name)
 		}
 	}
 	return nil

@@ -62,7 +62,7 @@ func (r *Round) lockRelay(ctx context.Context, provider, subscriber string) (top
 	if err := r.locks.Take(ctx, r.Nodes, subscriber, func(conn *pgconn.PgConn) error {
 		got, err := conn.Exec(ctx, fmt.Sprintf("SELECT pg_catalog.pg_try_advisory_lock(%d)", topology.RelayLock(provider))).ReadAll()
 		if err == nil && string(got[0].Rows[0][0]) != "t" {
-			return topology.Faultf(topology.Conflict, "lock_held", "another agent or command is relaying link %s -> %s", provider, subscriber)
+			return topology.Faultf(topology.Conflict, "lock_held", "another agent or command is already relaying the changes of link %s -> %s through a third node", provider, subscriber)
 		}
 		return postgres.Wrap(subscriber, err)
 	}); err != nil {
@@ -258,7 +258,7 @@ func (l *relayed) follow(ctx context.Context) error {
 	if back, _ := via.From(l.Target); err != nil || back.Worker != topology.WorkerNone { // it only lags
 		return err
 	}
-	return topology.Faultf(topology.Transient, string(planner.NoRelay), "link %s -> %s has stopped, and must be repaired first", l.Target, l.Source)
+	return topology.Faultf(topology.Transient, string(planner.NoRelay), "link %s -> %s has stopped, and must be repaired before Healer can relay changes to %[1]s through %[2]s", l.Target, l.Source)
 }
 
 func (l *relayed) replay(ctx context.Context, to topology.LSN) (report apply.Report, touched *keyset.Touched, err error) {

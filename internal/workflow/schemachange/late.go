@@ -295,7 +295,7 @@ func (r *Run) lost(node string, marks []mark.Schema) *topology.Fault {
 	}
 	return &topology.Fault{
 		Code: CodeUnconverted, Node: node, Hint: r.dismissHint(node, marks[0]),
-		Err: fmt.Errorf("%s wrote %s in table %s concurrently with a migration on %s, which could not convert them; Healer has saved the rows as they were written (reason %s)",
+		Err: fmt.Errorf("%s wrote %s of %s before a migration from %s had reached it, and Healer could not convert those rows to the new table definition; it has saved them as they were written (listed with the reason %s)",
 			node, rows, first.Table, marks[0].Author, reasonOldShape),
 	}
 }

@@ -171,7 +171,7 @@ func (r *Run) remainingWork(ctx context.Context, node string) (agreed.TargetWork
 		return l, err
 	}
 	if now.Database != l.Target.Now.Database {
-		return l, topology.Faultf(topology.Conflict, "schema_changed", "the database on %s has been replaced since the plan was made", node)
+		return l, topology.Faultf(topology.Conflict, "schema_changed", "cannot apply the schema change: the database on %s is no longer the one for which it was planned (it was recreated, or the server was replaced)", node)
 	}
 	r.mu.Lock()
 	r.reached[node] = now

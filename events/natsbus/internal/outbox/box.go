@@ -14,11 +14,11 @@ import (
 // The reasons why a message is refused.
 var (
 	// ErrFull says that the bounds of the outbox are reached.
-	ErrFull = errors.New("the event outbox is full")
+	ErrFull = errors.New("the agent's queue of events waiting to be sent to NATS (the outbox) is full")
 	// ErrClosed says that the outbox was closed.
-	ErrClosed = errors.New("the event outbox is closed")
+	ErrClosed = errors.New("cannot publish the event: the queue of events for NATS (the outbox) has already been shut down")
 	// ErrLocked says that another process uses the directory.
-	ErrLocked = errors.New("the event outbox is in use by another process")
+	ErrLocked = errors.New("the agent's directory for unsent events (the outbox) is in use by another process")
 )
 
 // recentIDs is how many acknowledged ids are remembered.
@@ -145,7 +145,7 @@ func (b *Box) Append(m Message) (bool, error) {
 	}
 	raw := encodeMessage(b.next, m)
 	if len(raw)-frameHeader > maxBody {
-		return false, fmt.Errorf("message of %d bytes is too large for the outbox", len(m.Body))
+		return false, fmt.Errorf("an event of %d bytes is too large to be queued for sending to NATS", len(m.Body))
 	}
 	if len(b.pending) >= b.limits.Messages {
 		return false, fmt.Errorf("%w: %d messages are pending", ErrFull, len(b.pending))

@@ -80,7 +80,7 @@ func Tables(ctx context.Context, nodes []Node) (Result, error) {
 			return res, err
 		}
 		if !slices.Equal(tables, other) {
-			return res, fmt.Errorf("%s and %s have different tables: %v and %v", nodes[0].Name, n.Name, tables, other)
+			return res, fmt.Errorf("%s and %s have different tables: the first has %v, but the second has %v", nodes[0].Name, n.Name, tables, other)
 		}
 	}
 	for _, t := range tables {

@@ -75,7 +75,7 @@ func (s *Session) unproven(ctx context.Context) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: s.Target.Node,
-		Err: fmt.Errorf("cannot tell whether transaction %s of %s was committed on this node: none of its last %d transactions came from that origin",
+		Err: fmt.Errorf("cannot tell whether transaction %s of %s was committed on this node: the commit timestamps of this node's last %d transactions show none that was replicated from %[2]s, and older ones are not searched",
 			s.progress, s.Target.Origin, doubtRange),
 		Hint: "compare the rows of the surviving nodes by hand",
 	}

@@ -143,7 +143,7 @@ func lock(ctx context.Context, conn *pgconn.PgConn, by, node, origin string) err
 }
 
 func lockedByOther(node, origin string) error {
-	return lockHeld(node, errors.New("another session holds the recovery lock for "+origin))
+	return lockHeld(node, errors.New("another session holds the recovery lock, an advisory lock that Healer takes to apply the transactions of "+origin))
 }
 
 // Expect announces the tables that Table may be called for, so that they can be prefetched together from a distant target.
@@ -322,7 +322,7 @@ COMMIT;
 	if got < watermark {
 		return &topology.Fault{
 			Class: topology.Permanent, Code: "progress_short", Node: s.Target.Node,
-			Err: fmt.Errorf("after the replay, the transactions of %s are applied only up to LSN %s instead of %s",
+			Err: fmt.Errorf("the replay is incomplete: the replication origin for %s has advanced only to LSN %s, but should have reached %s",
 				s.Target.Origin, got, watermark),
 		}
 	}

@@ -98,7 +98,7 @@ func (r *reception) copySlot(ctx context.Context, conn *pgconn.PgConn) error {
 		return err
 	}
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "store_failed", Err: errors.New("too few replication slots or walsenders are free for the agent to receive the primary's commits"),
+		Class: topology.Permanent, Code: "store_failed", Err: errors.New("the agent cannot stream the primary's commits to its own disk: the primary has too few free replication slots or walsenders"),
 		Hint: fmt.Sprintf("raise max_replication_slots and max_wal_senders by %d on each node, and restart the servers", len(r.Servers)+1),
 	}
 }
@@ -116,7 +116,7 @@ func (r *reception) markUnlessFenced(ctx context.Context, tx postgres.Tx) error 
 }
 
 func (r *reception) unfollowed() error {
-	return topology.Faultf(topology.Conflict, "store_failed", "subscription %s of %s has been disabled or altered", r.sub.Name, r.Node)
+	return topology.Faultf(topology.Conflict, "store_failed", "the agent cannot stream the primary's commits to its own disk, because subscription %s of %s has been disabled or altered", r.sub.Name, r.Node)
 }
 
 func (r *reception) run(ctx context.Context, conn *pgconn.PgConn) error {

@@ -121,7 +121,7 @@ func (r *replay) finishCheck(ctx context.Context, known *passMemory) error {
 		return err
 	}
 	if r.gap.Again == nil {
-		return fmt.Errorf("the WAL of %s was read once to count the transactions of %s, and cannot be read again to apply them", r.gap.Source, r.gap.Origin)
+		return fmt.Errorf("the WAL of %s cannot be read a second time to apply the transactions of %s; the first pass only checked that none is missing", r.gap.Source, r.gap.Origin)
 	}
 	known.complete = true
 	return errAgain
@@ -317,7 +317,7 @@ func (r *replay) classify(ctx context.Context, tx wal.Transaction) error {
 	if tx.OriginLSN <= r.last {
 		return &topology.Fault{
 			Class: topology.Permanent, Code: "origin_regressed", Node: r.gap.Source,
-			Err: fmt.Errorf("this node's WAL has transaction %s of %s followed by transaction %s: the LSN did not increase, so some LSNs of the origin node were used twice",
+			Err: fmt.Errorf("replicated transactions are out of order in this node's WAL: the one with origin LSN %s from %s is followed by one with origin LSN %s, so some LSNs of %[2]s were used twice",
 				r.last, r.gap.Origin, tx.OriginLSN),
 			Hint: "compare the rows of the surviving nodes by hand, and rebuild the node that is behind",
 		}

@@ -38,7 +38,7 @@ func (h *History) OwnCommits(ctx context.Context, node string, from topology.LSN
 
 func (h *History) commits(ctx context.Context, node string, from topology.LSN, counts func(origin string) bool, most int) (times []int64, _ error) {
 	if h == nil || from == 0 {
-		return nil, fmt.Errorf("cannot read the recent WAL of %s: the node retains no WAL for Healer, or the LSN to start from is unknown", node)
+		return nil, fmt.Errorf("cannot read the recent WAL of %s: no replication slot of Healer's retains it, or the LSN to start from is unknown", node)
 	}
 	log, err := h.open(ctx, from)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 // has changed. Tables without a key are left out. It fails if the node no longer has the WAL at from.
 func (h *History) Overlap(ctx context.Context, node string, authors map[string]string, from topology.LSN, late string) (map[topology.TableName]*TailTable, error) {
 	if h == nil || from == 0 {
-		return nil, fmt.Errorf("cannot read the recent WAL of %s: the node retains no WAL for Healer, or the LSN to start from is unknown", node)
+		return nil, fmt.Errorf("cannot read the recent WAL of %s: no replication slot of Healer's retains it, or the LSN to start from is unknown", node)
 	}
 	// Use a temporary History: h serves as evidence, and must cover all of the retained WAL.
 	part := NewHistory(func(ctx context.Context, _ topology.LSN) (Log, error) {

@@ -61,7 +61,7 @@ func (l *attempt) date(ctx context.Context) error {
 	}
 	i := slices.IndexFunc(l.self.Forks, func(f topology.Fork) bool { return f.Timeline == l.Timeline })
 	if i < 0 {
-		return errors.New("its timeline history does not contain the timeline on which it last replicated")
+		return errors.New("the promoted server's timeline history does not contain the timeline that the node was on when it last replicated")
 	}
 	l.fork = l.self.Forks[i].SwitchLSN
 	at, err := l.Engine.ForkedAt(ctx, l.Node, l.fork)

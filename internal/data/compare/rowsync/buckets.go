@@ -116,7 +116,7 @@ func (j *job) list(ctx context.Context, group []int, n buckets) (*listing, error
 func (j *job) corrupt(key keyset.Key, how string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: integrity.IndexCorrupt, Hint: "check the indexes with pg_amcheck, and REINDEX",
-		Err: fmt.Errorf("the key (%s) %s: an index is corrupt", strings.Join(key, ", "), how),
+		Err: fmt.Errorf("the row with key (%s) %s, which means that an index is corrupt", strings.Join(key, ", "), how),
 	}
 }
 

@@ -73,7 +73,7 @@ func ConfirmMissing(ctx context.Context, conn *pgconn.PgConn, node string, t *sc
 	state.damage = &topology.Fault{
 		Class: topology.Permanent, Code: IndexCorrupt, Node: node,
 		Hint: "on " + node + ": REINDEX TABLE " + t.SQL() + ", and check the other indexes with pg_amcheck",
-		Err: fmt.Errorf("an index of %s is corrupt: it does not find the existing row (%s), so Healer treats no row of the table as missing on this node",
+		Err: fmt.Errorf("an index of %s is corrupt: it does not find the existing row (%s), and may hide others, so Healer does not repair rows that seem to be missing from this table on this node",
 			t.Name, strings.Join(new(keyset.Table).KeyOf(got[2][0]), ", ")),
 	}
 	return state.damage, nil

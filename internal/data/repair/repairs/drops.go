@@ -27,13 +27,13 @@ func (r *Repair) Room() (int64, error) {
 // AdmitUnsaved returns nil if an operator has approved dropping the object without saving its rows.
 func (r *Repair) AdmitUnsaved(what, why string) error {
 	if !r.Automatic() {
-		return &topology.Fault{Code: permit.CodeHeld, Hint: "drop it by hand", Err: fmt.Errorf("%s%s is not dropped: %s", notSaved, what, why)}
+		return &topology.Fault{Code: permit.CodeHeld, Hint: "drop it by hand", Err: fmt.Errorf("%sthe rows of %s, which therefore is not dropped: %s", notSaved, what, why)}
 	}
 	g, of := r.gate, scope{table: topology.TableName{Name: what}} // each column of a table needs its own approval
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.has(control.RepairApproval, of.subject(unsaved)) {
-		return g.hold(of, unsaved, &topology.Fault{Code: permit.CodeHeld, Err: fmt.Errorf("%sthe drop of %s waits for approval: %s", notSaved, what, why)})
+		return g.hold(of, unsaved, &topology.Fault{Code: permit.CodeHeld, Err: fmt.Errorf("%sthe rows of %s, whose drop therefore waits for approval: %s", notSaved, what, why)})
 	}
 	return nil
 }

@@ -55,7 +55,7 @@ func (g *Gate) hold(of scope, h permit.Hold, refusal *topology.Fault) error {
 	}
 	e, err := g.agent.Control.Set(e, time.Now())
 	if err != nil {
-		return fmt.Errorf("%s, but the request for approval cannot be recorded: %w", why, err)
+		return fmt.Errorf("%s; this cannot be approved yet, because the agent failed to save the request for approval: %w", why, err)
 	}
 	g.agent.Held(heldOf(e))
 	return refusal

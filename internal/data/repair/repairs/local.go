@@ -28,7 +28,7 @@ func ApproveAt(ctx context.Context, dataDir, id string) error {
 			return nil
 		}
 	}
-	return errors.Join(fmt.Errorf("no agent has picked up the approval from %s: check that the agent with this data directory is running", dataDir), os.Remove(path))
+	return errors.Join(fmt.Errorf("the approval did not take effect, because no agent has read it from %s: check that the agent with this data directory is running", dataDir), os.Remove(path))
 }
 
 // TakeApprovals turns the files that ApproveAt has created into approvals.

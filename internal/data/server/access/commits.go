@@ -86,7 +86,7 @@ func EndTransactions(ctx context.Context, s Querier, node string, xids []uint32)
 			return &topology.Fault{
 				Class: topology.Permanent, Code: CodeSessionsRemain, Node: node,
 				Hint: fmt.Sprintf("on %s, as a superuser, for each of them: SELECT pg_terminate_backend(%d)", node, got.Spared[0]),
-				Err:  fmt.Errorf("sessions %v have written changes that no other node can confirm, and Healer's role may not terminate them", got.Spared),
+				Err:  fmt.Errorf("the sessions with PIDs %v must be terminated, because no other node can confirm their writes (synchronous replication), but Healer's role may not terminate them", got.Spared),
 			}
 		}
 		if err := postgres.Pause(ctx, poll); err != nil {

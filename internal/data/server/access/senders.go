@@ -92,7 +92,7 @@ func (s Server) endCommits(ctx context.Context, conn *pgx.Conn, before time.Time
 		}
 		if len(spared) > 0 {
 			return ended, &topology.Fault{
-				Class: topology.Permanent, Code: CodeSessionsRemain, Node: s.Name(), Err: fmt.Errorf("sessions %v remain, because Healer's role may not terminate them", spared),
+				Class: topology.Permanent, Code: CodeSessionsRemain, Node: s.Name(), Err: fmt.Errorf("walsenders are blocked by a commit that waits for synchronous replication; the sessions with PIDs %v must end to clear this deadlock, but Healer's role may not terminate them", spared),
 				Hint: fmt.Sprintf("as a superuser in the database %s, for each of them: SELECT pg_terminate_backend(%d)", s.otherDatabase(), spared[0]),
 			}
 		}

@@ -66,7 +66,7 @@ func ParseAuthors(got Rows, node string, names map[string]string) (map[uint32]st
 		if other, taken := authors[id]; taken && other != author {
 			return nil, &topology.Fault{
 				Class: topology.Permanent, Code: "origin_ambiguous", Node: node,
-				Err:  fmt.Errorf("origin ID %d in this node's commits is ambiguous: it stands both for node %s and for replication origin %d", id, author, id),
+				Err:  fmt.Errorf("cannot tell which node wrote the commits with origin ID %d: Healer uses that ID for node %s, but another replication origin on this server also has the ID %d", id, author, id),
 				Hint: "drop that replication origin, or rename the node: its ID is a hash of its name",
 			}
 		}

@@ -33,9 +33,9 @@ type Server interface {
 
 var (
 	// ErrNoSlot is in the error about a node on which no slot of Healer's keeps any WAL.
-	ErrNoSlot = errors.New("the node has no history slot, so its recent WAL cannot be read")
+	ErrNoSlot = errors.New("the node has no history slot (the replication slot with which Healer retains WAL), so its recent WAL cannot be read")
 	// ErrNoPublication is in the error about a node whose WAL cannot be decoded.
-	ErrNoPublication = errors.New("cannot decode the node's WAL: no publication or replication set is old enough to have existed when that WAL was written")
+	ErrNoPublication = errors.New("cannot decode the node's WAL: decoding needs a publication or replication set that already existed when that WAL was written, and there is none")
 
 	errMoved = errors.New("the replication slot was advanced or dropped while it was being copied")
 )

@@ -144,7 +144,7 @@ func (c *Catalog) identify(ctx context.Context, attrs []attribute, p *Present) e
 		}
 		found, ok = align(columns, attrs)
 		if !ok {
-			p.Unclear = errors.Join(fmt.Errorf("the table's columns were %q and are now %q, and the old ones cannot be matched to the new ones", p.Rel.Names(), p.Columns), err)
+			p.Unclear = errors.Join(fmt.Errorf("the table has the columns %q in the WAL but %q now, and Healer cannot tell which were renamed, dropped or added", p.Rel.Names(), p.Columns), err)
 			return nil
 		}
 	}

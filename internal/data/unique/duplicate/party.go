@@ -72,7 +72,7 @@ func (p *party) lock(ctx context.Context, queue bool) error {
 		return p.wrap(err)
 	}
 	return &topology.Fault{
-		Class: topology.Conflict, Code: "lock_held", Node: p.Name, Err: errors.New("another session is resolving duplicates"),
+		Class: topology.Conflict, Code: "lock_held", Node: p.Name, Err: errors.New("another Healer agent or command is already resolving duplicate rows on this node"),
 	}
 }
 

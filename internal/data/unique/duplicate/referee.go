@@ -35,7 +35,7 @@ func (l *Backlog) sides(ctx context.Context, b *wal.Binding) (sides, error) {
 		case p.Name == l.provider || p.Name == l.node:
 			return nil, &topology.Fault{
 				Code: "key_differs", Node: p.Name, Hint: "give the table the same primary key on every node",
-				Err: fmt.Errorf("this node has no table %s with the key %q", b.Rel.Table, b.KeyColumns()),
+				Err: fmt.Errorf("this node has no table %s with a primary key or unique key on the columns %q", b.Rel.Table, b.KeyColumns()),
 			}
 		}
 	}

@@ -331,7 +331,7 @@ func Referenced(incoming []schema.ForeignKey, key []string, from, to integrity.R
 				return nil, fmt.Errorf("foreign key %s does not allow Healer to point rows of %s to another parent row", f.Name, f.Child.Name)
 			case slices.Contains(key, name), from[name] == nil:
 			case to[name] == nil:
-				return nil, fmt.Errorf("the row that would be kept has NULL in column %s, which rows of %s reference", name, f.Child.Name)
+				return nil, fmt.Errorf("the duplicate row that would be kept has NULL in column %s, so the rows of %s that reference this column cannot be pointed to that row", name, f.Child.Name)
 			case out == nil:
 				out = map[string][2]string{}
 				fallthrough

@@ -86,5 +86,5 @@ func (c Concession) verdict(s *bykey.Suspect, at int) conflict.Verdict {
 }
 
 func (c Concession) stillWritten(t *bykey.Compared) error {
-	return topology.Faultf(topology.Transient, "unsettled", "cannot resolve a conflict over row %s yet, because it is still being changed on one of the nodes %s", c, strings.Join(t.Names, ", "))
+	return topology.Faultf(topology.Transient, "unsettled", "cannot resolve a conflict over row %s yet, because the row is still being changed on at least one of these nodes: %s", c, strings.Join(t.Names, ", "))
 }

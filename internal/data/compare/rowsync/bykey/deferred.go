@@ -40,7 +40,7 @@ func (v *Verifier) amongDeferred(ctx context.Context, t *Compared, rows []*Suspe
 	out := map[*Suspect]error{}
 	for _, s := range rows {
 		if d, waits := waiting[schema.Spelling(key, s.Key).ID()]; waits {
-			out[s] = fmt.Errorf("%s, and this duplicate must be resolved first: see healer link heal --dry-run", d)
+			out[s] = fmt.Errorf("%s; the row cannot be repaired until this duplicate is resolved: see healer link heal --dry-run", d)
 		}
 	}
 	return out, err

@@ -32,7 +32,7 @@ func hiddenRows(stuck []*Suspect) *topology.Fault {
 		return nil
 	}
 	fault := *rows[0].hidden()
-	fault.Err, fault.Hint = fmt.Errorf("%w; %d rows were left alone: %s", fault.Err, len(rows), list(rows)), fault.Hint+"; then run the recovery again"
+	fault.Err, fault.Hint = fmt.Errorf("%w; %d rows were therefore not repaired: %s", fault.Err, len(rows), list(rows)), fault.Hint+"; then run the recovery again"
 	return &fault
 }
 

@@ -71,7 +71,7 @@ func DeletedByAuthors(nodes []string) (out []Deletion) {
 func Unstamped(holder, lost string, since time.Time, remedy string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "timestamps_gone", Node: holder, Hint: remedy,
-		Err: fmt.Errorf("%s has no commit timestamps as old as %s, when the missing transactions of %s begin, so its rows could lose to older versions "+
+		Err: fmt.Errorf("%s has no commit timestamps going back to %s, when the missing transactions of %s begin, so Healer cannot tell whether its rows are newer than the versions "+
 			"on other nodes. PostgreSQL drops commit timestamps when rows are frozen or track_commit_timestamp is turned off", holder, since.Format(time.RFC3339), lost),
 	}
 }

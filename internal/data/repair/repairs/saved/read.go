@@ -145,7 +145,7 @@ func (f *File) walk(visit func(batch, body) error) (topology.Repair, error) {
 	var h header
 	at, err := f.line(file, 0, &h)
 	if err == nil && h.Format != format {
-		err = fmt.Errorf("%s has format %d, not %d: read it with the version of Healer that wrote it", f.path, h.Format, format)
+		err = fmt.Errorf("file %s has format version %d, but this Healer reads only version %d: read it with the version of Healer that wrote it", f.path, h.Format, format)
 	}
 	for err == nil {
 		at, err = f.next(file, at, visit)
