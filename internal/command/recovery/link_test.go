@@ -207,7 +207,7 @@ func referencedKey(l *lab) {
 			_ = agent.Close(l.Context())
 		}
 	}
-	l.healer(0, "link heal --yes --keep n1", "waiting: n1: another session is resolving duplicates", "healed")
+	l.healer(0, "link heal --yes --keep n1", "waiting: n1: another Healer agent or command is already resolving duplicate rows", "healed")
 	l.healed(map[string]string{"orders": "1=n1", "lines": "1=1"})
 }
 
