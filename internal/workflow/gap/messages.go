@@ -79,7 +79,7 @@ func (r *Replayer) applyDDL(ctx context.Context, p planner.Plan, l *Laggard, c e
 	r.Log.Info("replayed a DDL statement of the failed node on a node that had missed it", "node", l.Target, "of", p.Node, "what", c.Stop)
 	return &topology.Fault{
 		Class: topology.Transient, Code: "ddl_applied", Node: l.Target, Hint: "no action needed",
-		Err: fmt.Errorf("Healer has applied on %s a DDL statement from %s, and must restart the replay of the missing transactions with the new table definitions", l.Target, p.Node),
+		Err: fmt.Errorf("the replay of the missing transactions on %s must restart with the new table definitions, because it has just applied a DDL statement from %s", l.Target, p.Node),
 	}
 }
 
