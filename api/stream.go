@@ -117,7 +117,7 @@ func wanted(r *http.Request, now time.Time) (request, error) {
 		patterns = append(patterns, strings.Split(list, ",")...)
 	}
 	if len(patterns) > maxPatterns {
-		return out, fmt.Errorf("the parameter kinds has %d patterns: at most %d are allowed", len(patterns), maxPatterns)
+		return out, fmt.Errorf("too many patterns in the parameter \"kinds\": it has %d, and at most %d are allowed", len(patterns), maxPatterns)
 	}
 	for _, p := range patterns {
 		f := events.Filter{Kinds: p}

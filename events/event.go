@@ -121,7 +121,7 @@ func Decode(b []byte) (Event, error) {
 		return Event{}, fmt.Errorf("event has specversion %q: want 1.0", e.SpecVersion)
 	}
 	if e.ID == "" || e.Cluster == "" {
-		return Event{}, errors.New("event has no id or no cluster")
+		return Event{}, errors.New("the message is not an event of Healer's: it must have both an id and a cluster name")
 	}
 	if _, ok := e.Kind().Severity(); !ok {
 		return Event{}, fmt.Errorf("event type %q is unknown", e.Type)

@@ -18,7 +18,7 @@ func ParseFrom(s string, now time.Time) (From, error) {
 	}
 	if d, ok := ago(s); ok {
 		if d <= 0 {
-			return From{}, fmt.Errorf("%q is not in the past: use a duration above zero, such as 1h", s)
+			return From{}, fmt.Errorf("%q is not a positive duration: use one such as 1h, which means an hour ago", s)
 		}
 		return FromTime(now.Add(-d)), nil
 	}

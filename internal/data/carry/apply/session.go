@@ -117,7 +117,7 @@ func (s *Session) acquire(ctx context.Context) (err error) {
 // Conflict and code "lock_held".
 func KeepOut(ctx context.Context, conn *pgconn.PgConn, node, origin string) error {
 	if _, err := db.Query(ctx, conn, `SELECT pg_catalog.set_config('application_name', $1, false)`, []byte(topology.RejoinSession)); err != nil {
-		return fmt.Errorf("%s: cannot take the recovery lock: %w", node, err)
+		return fmt.Errorf("%s: cannot take the advisory lock that keeps two recoveries from running at once: %w", node, err)
 	}
 	return lock(ctx, conn, "pg_try_advisory_lock_shared", node, origin)
 }
@@ -126,7 +126,7 @@ func KeepOut(ctx context.Context, conn *pgconn.PgConn, node, origin string) erro
 // never takes the lock there, so it serves to let only one agent at a time bring the node back.
 func TakeBack(ctx context.Context, conn *pgconn.PgConn, node string) error {
 	if _, err := db.Query(ctx, conn, `SELECT pg_catalog.set_config('application_name', $1, false)`, []byte(topology.RejoinSession)); err != nil {
-		return fmt.Errorf("%s: cannot take the recovery lock: %w", node, err)
+		return fmt.Errorf("%s: cannot take the advisory lock that keeps two recoveries from running at once: %w", node, err)
 	}
 	return lock(ctx, conn, "pg_try_advisory_lock", node, node)
 }
@@ -134,7 +134,7 @@ func TakeBack(ctx context.Context, conn *pgconn.PgConn, node string) error {
 func lock(ctx context.Context, conn *pgconn.PgConn, by, node, origin string) error {
 	got, err := db.Query(ctx, conn, `SELECT pg_catalog.`+by+`($1)`, strconv.AppendInt(nil, topology.RecoveryLock(origin), 10))
 	if err != nil {
-		return fmt.Errorf("%s: cannot take the recovery lock: %w", node, err)
+		return fmt.Errorf("%s: cannot take the advisory lock that keeps two recoveries from running at once: %w", node, err)
 	}
 	if !db.IsTrue(got[0][0]) {
 		return lockedByOther(node, origin)
