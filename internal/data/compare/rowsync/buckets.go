@@ -104,7 +104,7 @@ func (j *job) list(ctx context.Context, group []int, n buckets) (*listing, error
 	sql := func(r *relation, ch chunk) string { return r.membersSQL(ch, n) }
 	return found, j.scan(ctx, sql, func(at int, rows [][][]byte) error {
 		for _, row := range rows {
-			if key := keyOf(row[1:]); !found.add(at, string(row[0]), key) {
+			if key := keyOf(row[2:]); !found.add(at, string(row[0]), string(row[1]), key) {
 				return j.corrupt(key, "is there twice on "+j.nodes[at].Name)
 			}
 		}
@@ -190,35 +190,41 @@ func intArray(ns []int) []byte {
 // listing has the rows of some buckets on each node.
 type listing struct {
 	digests []map[string]string
-	keys    []map[string]keyset.Key
+	rows    []map[string]listedRow
+}
+
+type listedRow struct {
+	key  keyset.Key
+	xmin string
 }
 
 func newListing(nodes int) *listing {
 	l := &listing{}
 	for range nodes {
 		l.digests = append(l.digests, map[string]string{})
-		l.keys = append(l.keys, map[string]keyset.Key{})
+		l.rows = append(l.rows, map[string]listedRow{})
 	}
 	return l
 }
 
 // add may be called for different nodes at the same time. It returns false if the node has the key
 // already.
-func (l *listing) add(node int, digest string, key keyset.Key) bool {
+func (l *listing) add(node int, digest, xmin string, key keyset.Key) bool {
 	id := key.ID()
-	if _, twice := l.keys[node][id]; twice {
+	if _, twice := l.rows[node][id]; twice {
 		return false
 	}
 	l.digests[node][id] = digest
-	l.keys[node][id] = key
+	l.rows[node][id] = listedRow{key, xmin}
 	return true
 }
 
-// had returns the digests that the nodes have for a key, as one string.
+// had returns the versions that the nodes have of a row, as one string. Digests alone would not do: a row that clients keep
+// inserting and deleting, as in a table of locks, can be on its way to the same node in two passes.
 func (l *listing) had(id string) string {
 	all := make([]string, len(l.digests))
 	for i, d := range l.digests {
-		all[i] = d[id]
+		all[i] = d[id] + "@" + l.rows[i][id].xmin
 	}
 	return strings.Join(all, " ")
 }
@@ -227,9 +233,9 @@ func (l *listing) differing() []keyset.Key {
 	ids := differing(l.digests)
 	out := make([]keyset.Key, len(ids))
 	for i, id := range ids {
-		for _, keys := range l.keys {
-			if k, ok := keys[id]; ok {
-				out[i] = k
+		for _, rows := range l.rows {
+			if r, ok := rows[id]; ok {
+				out[i] = r.key
 				break
 			}
 		}

@@ -37,7 +37,7 @@ type job struct {
 	sifted  bool
 	unequal []keyset.Key
 	// pass counts the earlier passes over the table. explained holds the rows that differed in the last pass but then proved
-	// equal, with each node's digest.
+	// equal, with each node's version.
 	pass      int
 	explained map[string]string
 	// deleted says which missing rows were deleted.

@@ -155,10 +155,10 @@ func (r *relation) bucketsSQL(c chunk, n buckets, conds ...string) string {
 		bucket + " AS b, " + r.digest() + " AS h" + from + " OFFSET 0) x" + group
 }
 
-// membersSQL returns digest and key of the rows in the buckets $1.
+// membersSQL returns digest, xmin and key of the rows in the buckets $1.
 func (r *relation) membersSQL(c chunk, n buckets) string {
 	conds := append(c.conds(), n.in(r))
-	return "SELECT " + r.shortDigest() + ", " +
+	return "SELECT " + r.shortDigest() + ", t.xmin, " +
 		schema.ColumnList(r.key) + " FROM " + r.from() + r.where(conds...)
 }
 
