@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"healer/internal/data/server/schema"
 	"healer/internal/health/harm"
 	"healer/internal/subtables"
 	"healer/topology"
@@ -39,7 +40,11 @@ func (w *Watch) missed(table topology.TableName) *Missed {
 	return nil
 }
 
+// miss notes that a table has to be compared. The journal never has a row to compare, and links lack it while agents connect it.
 func (w *Watch) miss(table topology.TableName, node, why string, since time.Time) {
+	if table == schema.Journal() {
+		return
+	}
 	if m := w.missed(table); m != nil {
 		m.noted, m.tries, m.next = m.noted+1, 0, time.Time{}
 		return

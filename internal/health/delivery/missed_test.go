@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"healer/internal/data/server/schema"
 	"healer/internal/mesh"
 	"healer/postgres"
 	"healer/topology"
@@ -36,6 +37,15 @@ func TestFailedComparisonIsRepeatedSoon(t *testing.T) {
 			t.Errorf("compared in the minutes %v, want %v", minutes, want)
 		}
 	})
+}
+
+func TestTheJournalIsNotMissed(t *testing.T) {
+	t.Parallel()
+	w := &Watch{}
+	w.miss(schema.Journal(), "n2", "its subscription did not include the table", time.Now())
+	if len(w.saved.Missed) > 0 {
+		t.Errorf("%+v", w.saved.Missed)
+	}
 }
 
 func TestAMigrationPutsAFindingOff(t *testing.T) {

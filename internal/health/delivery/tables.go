@@ -47,7 +47,9 @@ func (w *Watch) lookAtTables(ctx context.Context) error {
 			held[t] = true
 			if u.From == w.node {
 				w.miss(t, u.To, "its subscription did not include the table", now)
-				w.missed(t).Since = now // another finding has said so up to now
+				if m := w.missed(t); m != nil {
+					m.Since = now // another finding has said so up to now
+				}
 			}
 		}
 	}
