@@ -149,6 +149,31 @@ func TestSetLoggedKeepsTheRowsOfOtherNodes(t *testing.T) {
 	l.expect("n2", "SELECT array_agg(id) FROM carts", "{1}")
 }
 
+// Only the primary has the rows of an unlogged table, so old ones must not stand in the way of its constraints.
+func TestFollowerForgetsTheRowsOfAnUnloggedTable(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		start func(*testing.T) lab
+		kept  string
+	}{
+		"writers: primary": {func(t *testing.T) lab { return plainRoles(t, "app") }, "0"},
+		"writers: all":     {superusers, "2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			l := c.start(t)
+			l.migrate("CREATE TABLE loaded (id int PRIMARY KEY, v int); INSERT INTO loaded VALUES (1, 5), (2, 5)")
+			l.migrate("ALTER TABLE loaded SET UNLOGGED")
+			l.expect("n2", "SELECT count(*) FROM loaded", c.kept)
+			if c.kept == "0" {
+				l.migrate("UPDATE loaded SET v = id; ALTER TABLE loaded ADD UNIQUE (v)")
+				l.migrate("ALTER TABLE loaded SET LOGGED")
+				l.expect("n2", "SELECT array_agg(v ORDER BY id) FROM loaded", "{1,2}")
+			}
+		})
+	}
+}
+
 // n2 has made its indexes in the other order, as a node that was filled from a dump may have.
 func TestIndexesOfPartitionsGetTheOriginsNames(t *testing.T) {
 	t.Parallel()

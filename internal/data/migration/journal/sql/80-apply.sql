@@ -18,6 +18,14 @@ BEGIN
 	PERFORM healer_ddl.run_as_owner(rel, format('DELETE FROM ONLY %s', rel), false);
 END $$;
 
+-- Empties a table that the primary has just made unlogged, as it would be on a standby. Its rows here would go stale, and could violate
+-- a constraint that the primary adds later. Where all nodes write, each goes on with the rows that it has.
+CREATE OR REPLACE FUNCTION healer_ddl.forget_unlogged(rel regclass, role text) RETURNS void LANGUAGE plpgsql STRICT AS $$
+BEGIN
+	PERFORM healer_ddl.run_as_owner(rel, format('DELETE FROM ONLY %s', rel), false) FROM pg_class
+	WHERE oid = rel AND relkind = 'r' AND relpersistence = 'u' AND pg_has_role(role, relowner, 'USAGE') AND healer_ddl.settings() -> 'places' = '0';
+END $$;
+
 -- Whether the session is in a security-restricted operation, as an apply worker is that has switched to a lesser role.
 CREATE OR REPLACE FUNCTION healer_ddl.restricted() RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
@@ -63,6 +71,7 @@ BEGIN
 			WHERE r ? 'logged' AND oid = to_regclass(r #>> '{new,0}') AND pg_has_role(r ->> 'role', relowner, 'USAGE');
 			PERFORM healer_ddl.reassign_owned(r) WHERE r ? 'owners';
 			PERFORM healer_ddl.run(r ->> 'role', sql, coalesce(r -> 'settings', '{}'));
+			PERFORM healer_ddl.forget_unlogged(rel, r ->> 'role') WHERE r ? 'unlogged';
 			PERFORM healer_ddl.name_indexes(r) WHERE r ? 'indexes';
 			PERFORM healer_ddl.watch_backfills(oid, ARRAY(SELECT jsonb_array_elements_text(r -> 'added')))
 			FROM pg_class WHERE oid = rel AND r ? 'added' AND pg_has_role(r ->> 'role', relowner, 'USAGE');
