@@ -95,9 +95,20 @@ func ReadOffers(ctx context.Context, g *mesh.Group) (out []Offer, _ error) {
 	return out, parallel.Each(out, func(i int, _ Offer) error { return out[i].read(ctx, g) })
 }
 
-// read queries the subscriber before the provider. A new table is published before it is subscribed to, so in this order it
-// cannot appear to be withheld.
+// read believes that a table is withheld only at the second reading. pg_get_publication_tables lists the tables before it waits for
+// their locks, and so has neither the old nor the new table of a migration that replaces one meanwhile.
 func (o *Offer) read(ctx context.Context, g *mesh.Group) error {
+	unread := *o
+	if err := o.readOnce(ctx, g); err != nil || len(o.Withheld) == 0 {
+		return err
+	}
+	*o = unread
+	return o.readOnce(ctx, g)
+}
+
+// readOnce queries the subscriber before the provider. A new table is published before it is subscribed to, so in this order it
+// cannot appear to be withheld.
+func (o *Offer) readOnce(ctx context.Context, g *mesh.Group) error {
 	subscribed, err := ask(ctx, g, o.To, db.Statement{SQL: subscribedSQL, Params: oidOf(o.Subscription)})
 	if err != nil {
 		return err
