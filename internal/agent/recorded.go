@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"healer/internal/data/migration/agreed"
@@ -56,13 +57,13 @@ func (d *schemaSync) awaitsNode(w planner.World) bool {
 	return schemachange.Awaited(w, d.question) || d.filtered != nil && d.filtered.partial
 }
 
-// outdated reads the schemas again, and reports whether one has changed since the last decision. It ignores changes on the node
-// named by except.
+// outdated reads the schemas again, and reports whether one may have changed since the last decision. It ignores changes on the
+// node named by except. A schema that cannot be read counts as changed, because ongoing DDL is the usual cause.
 func (d *schemaSync) outdated(ctx context.Context, except string) bool {
-	d.schemas.Refresh(ctx)
+	unread := d.schemas.Refresh(ctx)
 	latest := d.schemas.Latest()
 	for node, r := range d.question.Now {
-		if latest[node] == nil || latest[node].Sign != r.Schema.Sign && node != except {
+		if latest[node] == nil || node != except && (slices.Contains(unread, node) || latest[node].Sign != r.Schema.Sign) {
 			return true
 		}
 	}

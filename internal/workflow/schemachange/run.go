@@ -125,6 +125,10 @@ func (r *Run) checkOriginUnchanged(ctx context.Context) error {
 	if now, err := r.read(ctx, r.Work.Origin, r.Work.Schema); err != nil || !ddl.Changed(ddl.Side{Was: r.Work.Schema, Now: now}) {
 		return nil // no evidence of a change
 	}
+	return r.originChanged()
+}
+
+func (r *Run) originChanged() error {
 	return topology.Faultf(topology.Conflict, "schema_changed", "the schema of %s changed again during this run; the next run continues from the new schema", r.Work.Origin)
 }
 

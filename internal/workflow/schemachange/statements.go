@@ -29,6 +29,9 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 	if err == nil {
 		err = r.refuseSwaps(ctx, node, at(l.Changes, ddl.Shape))
 	}
+	if err == nil {
+		err = r.refuseDropped(ctx, at(l.Changes, ddl.Shape))
+	}
 	if err != nil {
 		return executor.Result{}, err
 	}
@@ -55,6 +58,28 @@ func (r *Run) shape(ctx context.Context, node string) (executor.Result, error) {
 		return executor.Result{}, err
 	}
 	return made(at(l.Changes, ddl.Prepare, ddl.Shape)), nil
+}
+
+// droppedSQL selects whether one of the tables $1 no longer exists. It takes no lock.
+const droppedSQL = `SELECT to_jsonb(EXISTS (SELECT FROM unnest($1::oid[]) id WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = id)))`
+
+// refuseDropped fails if the origin has dropped a table that the changes would create. The target may lack it only because it has
+// already applied the recorded DROP, so this must run after the target's schema was read.
+func (r *Run) refuseDropped(ctx context.Context, changes []ddl.Change) error {
+	var tables []uint32
+	for _, c := range changes {
+		if c.Op == ddl.Create && c.To.Kind == catalog.Table {
+			tables = append(tables, c.To.ID.OID)
+		}
+	}
+	if len(tables) == 0 {
+		return nil
+	}
+	var gone bool
+	if err := r.Servers[r.Work.Origin].JSON(ctx, &gone, droppedSQL, tables); err != nil || !gone {
+		return err
+	}
+	return r.originChanged()
 }
 
 // prepare adds or renames enum values. It leaves records of unfinished work on the server, because rows that are still being

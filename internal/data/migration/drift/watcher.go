@@ -72,8 +72,9 @@ func (w *Watcher) Run(ctx context.Context) {
 	}
 }
 
-// Refresh returns once Latest includes every change that was committed before the call, on all nodes that can be read.
-func (w *Watcher) Refresh(ctx context.Context) { w.look(ctx, true) }
+// Refresh returns once Latest includes every change that was committed before the call, except on the nodes that it returns.
+// These could not be read, as when their schema keeps changing, and Latest still has an earlier schema of them.
+func (w *Watcher) Refresh(ctx context.Context) (unread []string) { return w.look(ctx, true) }
 
 // Latest returns the last schema read from each node, without the objects in schema.local. A node's pointer stays the same until
 // its schema changes.
@@ -93,7 +94,7 @@ func (w *Watcher) Lasting(now time.Time) Report {
 	return w.ages.lasted(w.fresh, now)
 }
 
-func (w *Watcher) look(ctx context.Context, force bool) {
+func (w *Watcher) look(ctx context.Context, force bool) (unread []string) {
 	w.looking.Lock()
 	defer w.looking.Unlock()
 	r := round{Source: w.o.Source, obs: w.o.Observation(), every: w.o.Every, force: force, relist: len(w.fresh.Unpublished) > 0}
@@ -103,8 +104,13 @@ func (w *Watcher) look(ctx context.Context, force bool) {
 		read[i], err = w.trackers[n.Name].look(ctx, r, n, w.o.End(n.Name))
 		return err
 	})
+	for i, n := range nodes {
+		if errs[i] != nil {
+			unread = append(unread, n.Name)
+		}
+	}
 	if ctx.Err() != nil {
-		return
+		return unread
 	}
 	states := map[string]state{}
 	for i, n := range nodes {
@@ -117,6 +123,7 @@ func (w *Watcher) look(ctx context.Context, force bool) {
 	if slices.Contains(read, true) || !maps.Equal(schemasOf(states), w.compared) {
 		w.judge(states)
 	}
+	return unread
 }
 
 func (w *Watcher) judge(states map[string]state) {

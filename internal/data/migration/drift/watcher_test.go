@@ -1,6 +1,7 @@
 package drift_test
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -89,6 +90,11 @@ func watch(t *testing.T, mesh *localpg.Mesh) {
 	const news = "n1: the schema differs: column public.t.n is only on n2\nn2: rows are written to public.fresh, which no node publishes"
 	if early, late := details(w.Lasting(time.Now())), details(w.Lasting(time.Now().Add(time.Hour))); early != "" || late != news {
 		t.Errorf("at once %q, and later\n%s", early, late)
+	}
+	ended, end := context.WithCancel(ctx)
+	end()
+	if read, unread := w.Refresh(ctx), w.Refresh(ended); len(read) > 0 || len(unread) != 2 {
+		t.Errorf("%v are unread, and %v when no node can be read", read, unread)
 	}
 	all, err := source.Read(ctx, obs)
 	if got := details(all); err != nil || !strings.Contains(got, "index public.t.early is only on n1") || !strings.Contains(got, "to public.old,") {
