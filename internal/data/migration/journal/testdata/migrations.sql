@@ -63,6 +63,8 @@ CREATE TABLE t AS SELECT i, random() AS r, now() AS at, '{"a":  1}'::json AS j, 
 SELECT i, r INTO u FROM t WHERE i < 5; CREATE TABLE IF NOT EXISTS u AS SELECT 1; CREATE TABLE empty WITH (fillfactor = 50) AS TABLE u WITH NO DATA; DELETE FROM u WHERE i = 1
 --
 CREATE UNLOGGED TABLE loose AS TABLE u; ALTER TABLE loose SET LOGGED; INSERT INTO loose VALUES (9, 9)
+--
+CREATE TABLE bare AS SELECT FROM generate_series(1, 3)
 
 == conversions
 CREATE TABLE t (id int PRIMARY KEY, hidden bool, currency text, amount int, at timestamp); CREATE TABLE keyless (at timestamp, n int);
