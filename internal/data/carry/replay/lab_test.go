@@ -143,7 +143,8 @@ func (l *lab) lose() {
 	for _, n := range l.survivors() {
 		l.Exec(n, `alter subscription `+localpg.SubscriptionName(n, "n1")+` disable`)
 		l.eventually("the apply worker of "+n+" ends", func() bool {
-			return l.Text(n, `select count(*)::text from pg_stat_subscription where pid is not null and subname = '`+
+			// A worker that has timed out on a held link hangs in its next connection attempt, where it ignores DISABLE.
+			return l.Text(n, `select count(pg_terminate_backend(pid))::text from pg_stat_subscription where pid is not null and subname = '`+
 				localpg.SubscriptionName(n, "n1")+`'`) == "0"
 		})
 	}
