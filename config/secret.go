@@ -12,6 +12,7 @@ import (
 // knownLine matches a line that begins a field of this file other than a DSN.
 // The value of any other key may be a secret, such as that of `password:`.
 const knownLine = `^\s*(?:-\s+)?\{?\s*["']?(?:cluster|engine|mode|nodes|name|gossip|api|nats|client|listen|url|` +
+	`profile|writers|commit|ddl_triggers|links|schema|heal|roles|follow|primary|prefer|repairs|verification|repair|readmit|rebuild|duplicates|` +
 	`hooks|on|timeout|user|tls|(?:client_)?(?:ca|cert)_file|detection|recovery|keeper|slots|history|keep|max_bytes|quorum|conflicts|interval|warn_bytes|\w+_(?:interval|timeout|after|ttl|grace))["']?\s*:(?:\s|$)`
 
 // anyKey matches a line that begins with something like a key.
