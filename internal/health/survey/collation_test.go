@@ -47,9 +47,8 @@ func TestCollations(t *testing.T) {
 	}
 	l.Exec("n1", `UPDATE pg_database SET datcollversion = NULL WHERE datname = current_database()`)
 
-	if !pgtest.Value[bool](l, "n1", `SELECT EXISTS (SELECT FROM pg_collation WHERE collname = 'en-x-icu')`) {
-		t.Skip("the server is built without ICU")
-	}
+	_, err = localpg.Value[string](t.Context(), l.Mesh.Node("n1"), `SELECT '"en-x-icu"'::regcollation::text`)
+	pgtest.Needs(t, "a server that is built with ICU", err)
 	l.Exec("n1", `CREATE COLLATION "Key" (provider = icu, locale = 'en'); CREATE COLLATION predicate FROM "Key"; CREATE COLLATION leaf FROM "Key";
 		CREATE COLLATION unindexed FROM "Key"; CREATE COLLATION unreplicated FROM "Key";
 		ALTER TABLE t ALTER id TYPE text COLLATE "Key", ALTER v TYPE text COLLATE unindexed;
