@@ -152,17 +152,21 @@ func TestSetLoggedKeepsTheRowsOfOtherNodes(t *testing.T) {
 // Only the primary has the rows of an unlogged table, so old ones must not stand in the way of its constraints.
 func TestFollowerForgetsTheRowsOfAnUnloggedTable(t *testing.T) {
 	t.Parallel()
+	follower := func(t *testing.T) lab { return plainRoles(t, "app") }
 	for name, c := range map[string]struct {
 		start func(*testing.T) lab
-		kept  string
+		// before is run on n2.
+		before, kept string
 	}{
-		"writers: primary": {func(t *testing.T) lab { return plainRoles(t, "app") }, "0"},
-		"writers: all":     {superusers, "2"},
+		"writers: primary": {follower, "", "0"},
+		"not subscribed":   {follower, "BEGIN READ WRITE; DELETE FROM pg_subscription_rel WHERE srrelid = 'loaded'::regclass; COMMIT", "2"},
+		"writers: all":     {superusers, "", "2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			l := c.start(t)
 			l.migrate("CREATE TABLE loaded (id int PRIMARY KEY, v int); INSERT INTO loaded VALUES (1, 5), (2, 5)")
+			l.Exec("n2", c.before)
 			l.migrate("ALTER TABLE loaded SET UNLOGGED")
 			l.expect("n2", "SELECT count(*) FROM loaded", c.kept)
 			if c.kept == "0" {

@@ -19,11 +19,12 @@ BEGIN
 END $$;
 
 -- Empties a table that the primary has just made unlogged, as it would be on a standby. Its rows here would go stale, and could violate
--- a constraint that the primary adds later. Where all nodes write, each goes on with the rows that it has.
+-- a constraint that the primary adds later. They are mere copies only if the table is replicated and no other node takes writes.
 CREATE OR REPLACE FUNCTION healer_ddl.forget_unlogged(rel regclass, role text) RETURNS void LANGUAGE plpgsql STRICT AS $$
 BEGIN
 	PERFORM healer_ddl.run_as_owner(rel, format('DELETE FROM ONLY %s', rel), false) FROM pg_class
-	WHERE oid = rel AND relkind = 'r' AND relpersistence = 'u' AND pg_has_role(role, relowner, 'USAGE') AND healer_ddl.settings() -> 'places' = '0';
+	WHERE oid = rel AND relkind = 'r' AND relpersistence = 'u' AND pg_has_role(role, relowner, 'USAGE')
+		AND healer_ddl.is_replicated(rel) AND healer_ddl.settings() -> 'places' = '0';
 END $$;
 
 -- Whether the session is in a security-restricted operation, as an apply worker is that has switched to a lesser role.
