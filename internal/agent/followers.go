@@ -10,9 +10,11 @@ import (
 
 	"healer/config"
 	"healer/executor"
+	"healer/internal/data/migration/agreed"
 	"healer/internal/data/server/access"
 	"healer/internal/primary/ladder"
 	"healer/internal/workflow/member"
+	"healer/internal/workflow/schemachange"
 	"healer/planner"
 	"healer/topology"
 )
@@ -52,7 +54,7 @@ func (s *scheduler) climb(ctx context.Context, w planner.World, acts bool) []pla
 		s.background.Go(func() { s.unblock(ctx, node) })
 	}
 	if d.Rebuild != nil {
-		s.background.Go(func() { s.refill(ctx, w.Observation, d.Rebuild) })
+		s.background.Go(func() { s.refill(ctx, w.Observation, d) })
 	}
 	if d.Apply == nil {
 		return nil
@@ -72,6 +74,18 @@ func (f *followers) linkPlanEnded(p planner.Plan, out executor.Outcome) {
 	f.with(func(l *ladder.Ladder) { l.Applied(p, lasting) })
 }
 
+// schemaPlanEnded tells the ladder how a plan for schema changes has ended. Rows that still differ are worth another try, but
+// they count too, because they may differ for ever.
+func (f *followers) schemaPlanEnded(p schemachange.Planned, q agreed.Question, out executor.Outcome) {
+	failure, _ := errors.AsType[*topology.Fault](out.Err)
+	switch {
+	case out.State == executor.Healed:
+		f.with((*ladder.Ladder).Copied)
+	case out.State == executor.Failed && failure != nil && (!out.Replan || failure.Code == topology.FindingUnreceived):
+		f.with(func(l *ladder.Ladder) { l.NotCopied(q.Primary, p.Followers(q), failure, time.Now()) })
+	}
+}
+
 func (s *scheduler) unblock(ctx context.Context, node string) {
 	if _, busy := s.followers.unblocking.LoadOrStore(node, true); busy {
 		return
@@ -88,14 +102,14 @@ func (s *scheduler) unblock(ctx context.Context, node string) {
 	}
 }
 
-func (s *scheduler) refill(ctx context.Context, obs topology.Observation, r *planner.Readmission) {
-	out := s.readmit(ctx, obs, r, member.FillOptions{Replace: true, Wipe: true})
+func (s *scheduler) refill(ctx context.Context, obs topology.Observation, d ladder.Decision) {
+	out := s.readmit(ctx, obs, d.Rebuild, member.FillOptions{Replace: true, UnlessMoved: d.UnlessMoved, Wipe: true})
 	failure, _ := errors.AsType[*topology.Fault](out.Err)
 	if failure == nil && out.State == executor.Yielded {
 		failure = &topology.Fault{Class: topology.Conflict, Err: errors.New("another plan is running")}
 	}
 	s.observer.observe(ctx) // an older observation would still show the node as barred
-	s.followers.with(func(l *ladder.Ladder) { l.Rebuilt(r.Plan.Node, failure, time.Now()) })
+	s.followers.with(func(l *ladder.Ladder) { l.Rebuilt(d.Rebuild.Plan.Node, failure, time.Now()) })
 	s.passes.now()
 }
 

@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"errors"
 	"os"
 	"testing"
 
@@ -78,6 +79,32 @@ func TestNodesThatCannotFollow(t *testing.T) {
 	if journaltest.Schema(c.Lab, "n1") != journaltest.Schema(c.Lab, "n2") {
 		t.Error("n2 does not have the primary's schema")
 	}
+}
+
+// The links work again once the table exists, so only the failures of the copy show that the nodes cannot follow.
+func TestNewTableThatCannotBeCopied(t *testing.T) {
+	pgtest.Exhaustive(t)
+	c := newFollowers(t, `CREATE UNLOGGED TABLE banned (id int);
+		CREATE FUNCTION valid(int) RETURNS boolean LANGUAGE sql AS 'SELECT $1 NOT IN (TABLE public.banned)'`)
+	for _, node := range []string{"n2", "n3"} {
+		c.Exec(node, "BEGIN READ WRITE; SET LOCAL synchronous_commit = local; INSERT INTO banned VALUES (2); COMMIT")
+	}
+	c.Must(<-c.commit("n1", "SET healer.record_ddl = off; CREATE TABLE fresh (id int PRIMARY KEY CHECK (public.valid(id)))"))
+	c.Must(<-c.commit("n1", "INSERT INTO fresh VALUES (1), (2)"))
+	c.statusHas("rows of the new tables still differ")
+	c.Eventually("one of the nodes is rebuilt", func() error {
+		const banned = "SELECT count(*)::text FROM banned"
+		n2, _ := localpg.Value[string](t.Context(), c.Mesh.Node("n2"), banned)
+		n3, _ := localpg.Value[string](t.Context(), c.Mesh.Node("n3"), banned)
+		if n2 != "0" && n3 != "0" {
+			return errors.New("both still have their unlogged row")
+		}
+		return nil
+	})
+	c.selects("SELECT sum(id) FROM fresh", "3")
+	c.statusHas()
+	c.Must(<-c.commit("n1", "INSERT INTO fresh VALUES (4)"))
+	c.selects("SELECT sum(id) FROM fresh", "7")
 }
 
 // gated has a table whose copy waits for an advisory lock.

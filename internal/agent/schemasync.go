@@ -13,6 +13,7 @@ import (
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/drift"
+	"healer/internal/primary/ladder"
 	"healer/internal/workflow"
 	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/schemachange"
@@ -103,6 +104,9 @@ func (d *schemaSync) pass(ctx context.Context) (soon bool) {
 	plans := d.plans(w, decision)
 	d.noteProgress(plans, known)
 	wanted := slices.ContainsFunc(plans, func(p schemachange.Planned) bool { return p.Run })
+	if known && !wanted {
+		d.followers.with((*ladder.Ladder).Copied)
+	}
 	if !wanted {
 		d.waiting = time.Time{}
 	} else if d.waiting.IsZero() {
@@ -221,6 +225,7 @@ func (d *schemaSync) runPlan(ctx context.Context, w planner.World, p schemachang
 	job.Schema = p.Work
 	out := workflow.Run(ctx, d.runEnv, job)
 	d.table.Ended(p.Plan, out.Outcome, time.Now())
+	d.followers.schemaPlanEnded(p, d.question, out.Outcome)
 	clear(d.read)
 	if out.State == executor.Healed {
 		d.waiting = time.Time{}

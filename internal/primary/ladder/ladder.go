@@ -63,10 +63,13 @@ type Decision struct {
 	CopySchema bool
 	// Rebuild is the plan to run for a node that has to be filled anew; nil if there is none.
 	Rebuild *planner.Readmission
+	// UnlessMoved calls that plan off if the node applies another transaction first.
+	UnlessMoved bool
 }
 
 // Ladder remembers what has been tried. An agent that has lost it begins at the first rung. The zero value is ready for use.
 type Ladder struct {
+	primary   string
 	followers map[string]*follower
 	// failure is why this agent could not apply the transactions.
 	failure    *topology.Fault
@@ -74,6 +77,14 @@ type Ladder struct {
 	rebuilding bool
 	// rebuilt is when the last rebuild succeeded.
 	rebuilt time.Time
+	// uncopied is how the plans for schema changes have failed since one last worked.
+	uncopied uncopied
+}
+
+// uncopied says that the nodes could not be given the primary's schema, or the rows of its new tables. Their links may work.
+type uncopied struct {
+	nodes       []string
+	first, last time.Time
 }
 
 type follower struct {
@@ -89,6 +100,10 @@ type follower struct {
 // Step decides. If it returns a rebuild, the caller must run that, and then call Rebuilt.
 func (l *Ladder) Step(in Input) (d Decision) {
 	w := in.World
+	if in.Primary != l.primary {
+		l.primary = in.Primary
+		l.Copied() // a node that lacked rows may be the primary now
+	}
 	if in.Primary == "" || !w.Orders.Policy.HealLinks || !w.Alive(in.Primary) {
 		return Decision{CopySchema: true}
 	}
@@ -102,12 +117,15 @@ func (l *Ladder) Step(in Input) (d Decision) {
 	switch {
 	case in.begun() != "":
 		d.Rebuild, _ = l.rebuild(in, in.begun())
+	case len(stopped) == 0 && !in.SchemaChanging && l.uncopied.last.Sub(l.uncopied.first) >= RebuildAfter:
+		d.Rebuild, _ = l.rebuildHindmost(in, l.uncopied.nodes) // the status has the error of the plan
 	case !failed:
 	case in.SchemaChanging, stood < RebuildAfter, lacks && stood < SchemaTurn:
 		d.Apply.Run = false
 	default:
 		var obstacle *planner.Refusal
-		d.Rebuild, obstacle = l.rebuildHindmost(in, stopped)
+		d.Rebuild, obstacle = l.rebuildHindmost(in, subscribers(stopped))
+		d.UnlessMoved = true
 		d.Apply.Run = d.Apply.Run && !l.rebuilding
 		d.Apply.Refusal = l.explain(obstacle)
 	}
@@ -150,6 +168,21 @@ func (l *Ladder) Applied(plan planner.Plan, failure *topology.Fault) {
 	}
 }
 
+// NotCopied takes a lasting failure of a plan that was to make these nodes like the primary.
+func (l *Ladder) NotCopied(primary string, nodes []string, failure *topology.Fault, now time.Time) {
+	if failure.Node != "" {
+		nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return node != failure.Node })
+	}
+	if len(nodes) == 0 || primary != l.primary || needsPerson(failure) {
+		l.Copied()
+		return
+	}
+	l.uncopied = uncopied{nodes: nodes, first: cmp.Or(l.uncopied.first, now), last: now}
+}
+
+// Copied notes that no plan for schema changes is failing.
+func (l *Ladder) Copied() { l.uncopied = uncopied{} }
+
 // Rebuilt takes the outcome of a Decision's Rebuild. The pause before the next one grows after a success too, so that a cause which
 // keeps coming back does not keep the primary busy with copies.
 func (l *Ladder) Rebuilt(node string, failure *topology.Fault, now time.Time) {
@@ -165,13 +198,16 @@ func (l *Ladder) Rebuilt(node string, failure *topology.Fault, now time.Time) {
 	if failure == nil {
 		l.rebuilt = now
 		l.failure = nil // it may have been this node's alone, so the others get a try of their own
+		l.Copied()
 	}
 }
 
 // needsPerson reports whether a failure is about Healer's own set-up, or about rows that only the node has. A rebuild would not help
 // with the one, and would destroy the other.
 func needsPerson(f *topology.Fault) bool {
-	return slices.Contains([]string{"42501", "28000", "28P01", "53400", "apply_fails", "duplicate_undecided"}, f.Code)
+	return slices.Contains([]string{
+		"42501", "28000", "28P01", "53400", "apply_fails", "duplicate_undecided", "schema_rights", "schema_untrusted", "schema_unconverted",
+	}, f.Code)
 }
 
 func (l *Ladder) follower(node string) *follower {
@@ -206,9 +242,16 @@ func (l *Ladder) heldUp(in Input, stopped topology.Flows) (nodes []string) {
 	return nodes
 }
 
-// rebuildHindmost plans the rebuild of the stopped node that has least of the primary's transactions.
-func (l *Ladder) rebuildHindmost(in Input, stopped topology.Flows) (*planner.Readmission, *planner.Refusal) {
-	node := slices.MinFunc(stopped, func(a, b topology.Flow) int { return cmp.Compare(in.progress(a.Subscriber), in.progress(b.Subscriber)) }).Subscriber
+func subscribers(links topology.Flows) (nodes []string) {
+	for _, f := range links {
+		nodes = append(nodes, f.Subscriber)
+	}
+	return nodes
+}
+
+// rebuildHindmost plans the rebuild of that one of the nodes which has least of the primary's transactions.
+func (l *Ladder) rebuildHindmost(in Input, nodes []string) (*planner.Readmission, *planner.Refusal) {
+	node := slices.MinFunc(nodes, func(a, b string) int { return cmp.Compare(in.progress(a), in.progress(b)) })
 	if why := in.indispensable(node); why != "" {
 		return nil, &planner.Refusal{Node: node, Why: why}
 	}

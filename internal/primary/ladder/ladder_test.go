@@ -166,6 +166,41 @@ func TestSchemaIsCopiedOnlyIfAnObjectIsMissing(t *testing.T) {
 	}
 }
 
+func TestACopyThatKeepsFailingLeadsToARebuild(t *testing.T) {
+	t.Parallel()
+	differ, both := fault(topology.FindingUnreceived), []string{"n2", "n3"}
+	on := func(node string) *topology.Fault { return &topology.Fault{Code: "schema_refused", Node: node} }
+	for name, c := range map[string]struct {
+		failure *topology.Fault
+		between func(*ladder.Ladder, *ladder.Input)
+		want    string
+	}{
+		"rows differ":         {failure: differ, want: "rebuild n2 from n1"},
+		"one node refuses":    {failure: on("n3"), want: "rebuild n3 from n1"},
+		"the primary refuses": {failure: on("n1")},
+		"a grant is missing":  {failure: fault("schema_rights")},
+		"a plan has worked":   {failure: differ, between: func(l *ladder.Ladder, _ *ladder.Input) { l.Copied() }},
+		"a node was rebuilt":  {failure: differ, between: func(l *ladder.Ladder, in *ladder.Input) { l.Rebuilt("n2", nil, in.World.Now) }},
+		"the primary moves":   {failure: differ, between: func(_ *ladder.Ladder, in *ladder.Input) { in.Primary = "n2" }},
+		"a node is down":      {failure: differ, between: func(_ *ladder.Ladder, in *ladder.Input) { in.World.Lives[2].State = planner.StateFailed }},
+	} {
+		var l ladder.Ladder
+		in := stuck()
+		in.World.Flows = nil
+		l.Step(in)
+		l.NotCopied("n1", both, c.failure, in.World.Now)
+		if c.between != nil {
+			c.between(&l, &in)
+		}
+		in.World.Now = in.World.Now.Add(ladder.RebuildAfter)
+		early := summary(l.Step(in))
+		l.NotCopied("n1", both, c.failure, in.World.Now)
+		if d := l.Step(in); early != "" || summary(d) != c.want || d.UnlessMoved {
+			t.Errorf("%s: %q, then %q; want nothing, then %q", name, early, summary(d), c.want)
+		}
+	}
+}
+
 func TestAFailureCountsWhileTheLinksStopAgainOneByOne(t *testing.T) {
 	t.Parallel()
 	var l ladder.Ladder

@@ -34,6 +34,8 @@ type FillOptions struct {
 	Unattended bool
 	// Replace is set if agents rebuild a node because it cannot follow the primary. Its schema is then replaced too.
 	Replace bool
+	// UnlessMoved calls that off if the node has applied another transaction since the plan was made.
+	UnlessMoved bool
 	// Restore is set if a Restore fills the node.
 	Restore bool
 }

@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"healer/internal/data/server/access"
@@ -85,8 +86,11 @@ func (r *run) release(ctx context.Context) error {
 	if err := r.markWhole(ctx); err != nil {
 		return err
 	}
-	// The rows have just been compared, so pending comparisons are done too.
+	// The rows have just been compared, so pending comparisons are done too, and so are refreshes of subscriptions.
 	for _, p := range r.others() {
+		if err := errors.Join(r.Engine.Refreshed(ctx, p.Name, r.node), r.Engine.Refreshed(ctx, r.node, p.Name)); err != nil {
+			return err
+		}
 		for _, o := range p.OwedTo(r.node) {
 			if err := r.Engine.ForgetMark(ctx, p.Name, r.node, o.Mark); err != nil {
 				return err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/data/migration/agreed"
 	"healer/internal/data/server/access"
 	"healer/internal/primary/ladder"
 	"healer/internal/primary/quorum"
@@ -66,7 +67,17 @@ func (r *replacing) Handlers() map[planner.StepKind]executor.Handler {
 }
 
 func (r *replacing) takeSchema(ctx context.Context) error {
-	return inOrder(ctx, r.replaceSchema, r.emptyTables, r.bringSettings, r.admitToJournal, r.rights)
+	return inOrder(ctx, r.replaceSchema, r.forgetSchemaWork, r.emptyTables, r.bringSettings, r.admitToJournal, r.rights)
+}
+
+// forgetSchemaWork removes the marks of unfinished schema changes, because their tables are gone.
+func (r *replacing) forgetSchemaWork(ctx context.Context) error {
+	server := r.Servers[r.node]
+	marks, err := agreed.Marks(ctx, server)
+	for _, m := range marks {
+		err = errors.Join(err, r.Engine.ForgetMark(ctx, r.node, m.Peer, m.Name(server.Database())))
+	}
+	return err
 }
 
 // guarded keeps commits that wait for confirmation from blocking a step. If the node turns out not to follow its new copy either,
@@ -119,7 +130,7 @@ func (r *replacing) check(ctx context.Context) error {
 	if err := inOrder(ctx, r.links, r.rights); err != nil || ladder.Begun(r.seen, r.node) {
 		return err
 	}
-	if ladder.Begun(r.Observation, r.node) || r.applied(r.Observation) != r.applied(r.seen) {
+	if ladder.Begun(r.Observation, r.node) || r.Fill.UnlessMoved && r.applied(r.Observation) != r.applied(r.seen) {
 		return topology.Faultf(topology.Conflict, "not_parted", "no rebuild is needed now: %s is applying changes from %s again", r.node, r.source)
 	}
 	var outgoing []engine.Pair

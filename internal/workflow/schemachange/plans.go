@@ -20,6 +20,18 @@ type Planned struct {
 	Work agreed.Work
 }
 
+// Followers returns the nodes that the plan is to make like the primary. There are none if Healer has to change the primary as well,
+// because it has then taken over without something that another node has.
+func (p Planned) Followers(q agreed.Question) []string {
+	changes := func(node string) bool {
+		return len(q.Now[node].Marks) > 0 || slices.ContainsFunc(p.Work.Targets, func(t agreed.TargetWork) bool { return t.Node == node })
+	}
+	if q.Now[q.Primary].Schema == nil || changes(q.Primary) || len(p.Work.Targets) > 0 && p.Work.Origin != q.Primary {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(q.Sound), func(node string) bool { return !changes(node) })
+}
+
 // Plans makes the plans for a decision, in order. If any changes are left to an operator, the last plan is empty and its refusal
 // lists them. Plans is pure.
 func Plans(w planner.World, d agreed.Decision, q agreed.Question) (out []Planned) {

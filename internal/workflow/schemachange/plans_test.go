@@ -1,12 +1,14 @@
 package schemachange_test
 
 import (
+	"slices"
 	"testing"
 
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/workflow/schemachange"
 	"healer/planner"
+	"healer/postgres/mark"
 	"healer/topology"
 )
 
@@ -39,6 +41,37 @@ func TestAwaited(t *testing.T) {
 		}
 		if got := schemachange.Awaited(w, q); got != c.want {
 			t.Errorf("a node that %s: %t", name, got)
+		}
+	}
+}
+
+func TestFollowers(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		primary, origin         string
+		targets, marked, wanted []string
+	}{
+		"lack a change":               {primary: "n1", origin: "n1", targets: []string{"n3"}, wanted: []string{"n3"}},
+		"lack rows":                   {primary: "n1", origin: "n1", marked: []string{"n2", "n3"}, wanted: []string{"n2", "n3"}},
+		"the primary lacks rows":      {primary: "n2", origin: "n1", marked: []string{"n2", "n3"}},
+		"the primary lacks a change":  {primary: "n2", origin: "n1", targets: []string{"n2", "n3"}},
+		"the change is another one's": {primary: "n2", origin: "n1", targets: []string{"n3"}},
+		"all nodes write":             {origin: "n1", marked: []string{"n3"}},
+	} {
+		q := agreed.Question{Primary: c.primary, Sound: []string{"n1", "n2", "n3"}, Now: map[string]agreed.Reading{}}
+		p := schemachange.Planned{Work: agreed.Work{Origin: c.origin}}
+		for _, node := range q.Sound {
+			r := agreed.Reading{Schema: &catalog.Snapshot{}}
+			if slices.Contains(c.marked, node) {
+				r.Marks = []mark.Schema{{Peer: c.origin}}
+			}
+			if slices.Contains(c.targets, node) {
+				p.Work.Targets = append(p.Work.Targets, agreed.TargetWork{Node: node})
+			}
+			q.Now[node] = r
+		}
+		if got := p.Followers(q); !slices.Equal(got, c.wanted) {
+			t.Errorf("%s: got %v, want %v", name, got, c.wanted)
 		}
 	}
 }
