@@ -64,7 +64,7 @@ positions may still advance.`),
 			if len(w.Nodes) == 0 {
 				return &topology.Fault{
 					Class: topology.Transient, Code: "no_survivors", Hint: "check that the other servers are running and accept the DSNs in the configuration file",
-					Err: errors.New("none of the reachable nodes is known to subscribe to " + *failed),
+					Err: errors.New("found no subscription to " + *failed + " on the nodes that can be reached"),
 				}
 			}
 			m.addCommitTimes(cmd.Context(), w, obs)

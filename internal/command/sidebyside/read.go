@@ -111,7 +111,7 @@ func (r reader) read(ctx context.Context, at place, keyColumns []string, keys []
 	}
 	t := r.tables[at]
 	if t == nil || t.KeyOn(keyColumns) == nil {
-		return fmt.Errorf("table %s does not exist on the node, or lacks the key by which the row is looked up", at.table)
+		return fmt.Errorf("cannot look up the row: table %s does not exist on the node, or has no key on the columns %q", at.table, keyColumns)
 	}
 	columns := t.Stored()
 	for _, f := range into {

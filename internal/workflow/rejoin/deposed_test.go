@@ -175,4 +175,3 @@ func (d *deposed) leftOut(table string) (out []string) {
 	}
 	return out
 }
-

@@ -61,7 +61,7 @@ func Confirm(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions, near 
 	reading.Go(func() { cancel(c.read(ctx)) })
 	cancel(c.store(ctx, sink))
 	reading.Wait()
-	return fmt.Errorf("replication stream from %s: %w", opts.Node, context.Cause(ctx))
+	return fmt.Errorf("the replication stream from %s failed: %w", opts.Node, context.Cause(ctx))
 }
 
 // Vouch reports a server's WAL as flushed up to an LSN, without storing any of it, until ctx ends. The caller must know that no

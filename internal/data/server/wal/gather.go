@@ -158,7 +158,7 @@ func (r *receiver) fetch(ctx context.Context, until topology.LSN) error {
 	_, err := r.from.conn.CopyTo(ctx, &copyWriter{take: func(message []byte) error { return r.queue(ctx, message) }}, fmt.Sprintf(`COPY (SELECT data FROM pg_catalog.pg_logical_slot_get_binary_changes(%s, '%s', NULL,
 	'proto_version', '1', 'publication_names', %s)) TO STDOUT (FORMAT binary)`, db.QuoteLiteral(opts.Slot), until, db.QuoteLiteral(quoteIdents(opts.Publications))))
 	if err != nil {
-		return fmt.Errorf("replication stream from %s: %w", opts.Node, err)
+		return fmt.Errorf("the replication stream from %s failed: %w", opts.Node, err)
 	}
 	return nil
 }
