@@ -126,6 +126,13 @@ func (f *facts) missingTables() (nodes []string) {
 	return nodes
 }
 
+// missTablesOf reports whether one of the subscribers misses a table of the provider, by the last result of readUnreceived.
+func (f *facts) missTablesOf(provider string, subscribers []string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.ContainsFunc(f.unreceived, func(u subtables.Unreceived) bool { return u.From == provider && slices.Contains(subscribers, u.To) })
+}
+
 // readUnreceived finds the tables that a subscription does not receive. It reads them after a catalog has changed, and
 // repeatedly for as long as there are such tables.
 func (f *facts) readUnreceived(ctx context.Context, obs topology.Observation, changed bool) {

@@ -161,7 +161,7 @@ func Unread(q topology.Quorum, lost string, obs topology.Observation) []string {
 
 // Kept reports whether every commit that a lost node has acknowledged is on one of the survivors.
 func Kept(q topology.Quorum, lost string, obs topology.Observation) bool {
-	return q.Needed > 0 && !q.Waived && caughtUp(q, lost, obs) && len(Unread(q, lost, obs)) == 0
+	return q.Needed > 0 && !q.Waived && !q.MissedTables && caughtUp(q, lost, obs) && len(Unread(q, lost, obs)) == 0
 }
 
 // Awaited describes the nodes that the successor of a lost node must wait for; empty if there are none. last is the lost node's

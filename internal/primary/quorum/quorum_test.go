@@ -214,7 +214,11 @@ func TestEarlierCommitsCountOnceAMemberHasThem(t *testing.T) {
 	if !kept(q, 0) {
 		t.Errorf("n2 has confirmed all earlier commits: %+v", q)
 	}
-	q.Waived = true
+	q.MissedTables = true
+	if kept(q, 200) {
+		t.Error("members that miss a table have every commit")
+	}
+	q.MissedTables, q.Waived = false, true
 	if kept(q, 200) {
 		t.Error("a waived quorum keeps its promise")
 	}
