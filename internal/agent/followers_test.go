@@ -1,7 +1,6 @@
 package agent_test
 
 import (
-	"errors"
 	"os"
 	"testing"
 
@@ -81,30 +80,21 @@ func TestNodesThatCannotFollow(t *testing.T) {
 	}
 }
 
-// The links work again once the table exists, so only the failures of the copy show that the nodes cannot follow.
+// The links work again once the table exists, so only the failures of the copy show that n3 cannot follow.
 func TestNewTableThatCannotBeCopied(t *testing.T) {
 	pgtest.Exhaustive(t)
 	c := newFollowers(t, `CREATE UNLOGGED TABLE banned (id int);
 		CREATE FUNCTION valid(int) RETURNS boolean LANGUAGE sql AS 'SELECT $1 NOT IN (TABLE public.banned)'`)
-	for _, node := range []string{"n2", "n3"} {
-		c.Exec(node, "BEGIN READ WRITE; SET LOCAL synchronous_commit = local; INSERT INTO banned VALUES (2); COMMIT")
-	}
+	c.Exec("n2", "BEGIN READ WRITE; SET LOCAL synchronous_commit = local; INSERT INTO banned VALUES (0); COMMIT")
+	c.Exec("n3", "BEGIN READ WRITE; SET LOCAL synchronous_commit = local; INSERT INTO banned VALUES (2); COMMIT")
 	c.Must(<-c.commit("n1", "SET healer.record_ddl = off; CREATE TABLE fresh (id int PRIMARY KEY CHECK (public.valid(id)))"))
 	c.Must(<-c.commit("n1", "INSERT INTO fresh VALUES (1), (2)"))
-	c.statusHas("rows of the new tables still differ")
-	c.Eventually("one of the nodes is rebuilt", func() error {
-		const banned = "SELECT count(*)::text FROM banned"
-		n2, _ := localpg.Value[string](t.Context(), c.Mesh.Node("n2"), banned)
-		n3, _ := localpg.Value[string](t.Context(), c.Mesh.Node("n3"), banned)
-		if n2 != "0" && n3 != "0" {
-			return errors.New("both still have their unlogged row")
-		}
-		return nil
-	})
+	c.statusHas("rows of the new tables still differ: public.fresh", `violates check constraint "fresh_id_check"`)
 	c.selects("SELECT sum(id) FROM fresh", "3")
 	c.statusHas()
 	c.Must(<-c.commit("n1", "INSERT INTO fresh VALUES (4)"))
 	c.selects("SELECT sum(id) FROM fresh", "7")
+	c.selects("TABLE banned", "0", "n2") // a rebuild would have emptied it
 }
 
 // gated has a table whose copy waits for an advisory lock.

@@ -92,14 +92,28 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 	report, err := subtables.Refresh{Engine: r.Engine, Group: group, Missed: missed}.Run(ctx, rowsync.Mode{Permit: r.permit(onlyNew), Options: options})
 	later := len(missed) < all || beforeDrops && report.Unsettled > 0
 	if err == nil && report.Result != rowsync.Equal && !later {
-		err = &topology.Fault{
-			Class: topology.Transient, Code: topology.FindingUnreceived, Hint: "healer link refresh --dry-run shows them",
-			Err: fmt.Errorf("rows of the new tables still differ: %s", missed[0].Names()),
-		}
+		err = stillDiffer(missed[0].Names(), report)
 	}
 	return executor.Result{
 		Evidence: fmt.Sprintf("%d new tables, %d rows copied", len(tables), report.Repaired), Figures: map[string]int64{executor.FigureRepaired: report.Repaired},
 	}, err
+}
+
+// stillDiffer quotes the first error of the copy. If a node has raised that, it names the node, so that no other is rebuilt.
+func stillDiffer(tables string, report rowsync.Report) error {
+	f := &topology.Fault{Class: topology.Transient, Code: topology.FindingUnreceived, Hint: "healer link refresh --dry-run shows them"}
+	table := slices.IndexFunc(report.Tables, func(t rowsync.Table) bool { return t.Problem != "" })
+	row := slices.IndexFunc(report.Differences, func(d rowsync.Difference) bool { return d.Problem != "" })
+	switch {
+	case table >= 0:
+		t := report.Tables[table]
+		tables, f.Node = t.Table+": "+t.Problem, t.ProblemOn
+	case row >= 0:
+		d := report.Differences[row]
+		tables, f.Node = d.Table+": "+d.Problem, d.ProblemOn
+	}
+	f.Err = fmt.Errorf("rows of the new tables still differ: %s", tables)
+	return f
 }
 
 // awaitsDrop reports whether a link's provider still has a table that its subscriber has dropped. PostgreSQL refuses to refresh

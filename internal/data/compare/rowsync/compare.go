@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/data/compare/rowsync/bykey"
 	"healer/topology"
 )
 
@@ -127,7 +128,7 @@ func (j *job) problem(err error) error {
 	if err == nil || !ofTable(err) {
 		return err
 	}
-	j.report.Problem = err.Error()
+	j.report.Problem, j.report.ProblemOn = err.Error(), bykey.NodeOf(err)
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) && pg.Code == "57014" {
 		j.report.Problem = fmt.Sprintf("reading a block of rows took longer than %s: run healer verify with a higher --block-timeout or a lower --block-rows", j.opts.BlockTimeout)

@@ -284,7 +284,7 @@ func DifferenceOf(table topology.TableName, r bykey.Divergence) Difference {
 		d.Versions = append(d.Versions, out)
 	}
 	if r.Problem != nil {
-		d.Problem = r.Problem.Error()
+		d.Problem, d.ProblemOn = r.Problem.Error(), bykey.NodeOf(r.Problem)
 	}
 	return d
 }

@@ -211,7 +211,7 @@ func (j *job) repairKeyless(ctx context.Context, set bykey.RowSet, before *readi
 		d := j.repairedCopies(before, after, id)
 		r := judged[keys[id].ID()]
 		if r.Problem != nil {
-			d.Problem = r.Problem.Error()
+			d.Problem, d.ProblemOn = r.Problem.Error(), bykey.NodeOf(r.Problem)
 		}
 		d.Reason = r.Reason
 		if j.spec.Fork != nil && r.State != bykey.RowDiffers && after.differs(id) {

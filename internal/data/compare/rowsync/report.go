@@ -95,9 +95,10 @@ type Table struct {
 	Assumed    int64 `json:"assumed,omitempty"`
 	// Listed is how many of its rows are in the list of differences.
 	Listed int64 `json:"listed"`
-	// Problem is why the table was not compared, or not completely.
-	Problem string   `json:"problem,omitempty"`
-	Notes   []string `json:"notes,omitempty"`
+	// Problem is why the table was not compared, or not completely. ProblemOn is the node that has raised it, if one has.
+	Problem   string   `json:"problem,omitempty"`
+	ProblemOn string   `json:"-"`
+	Notes     []string `json:"notes,omitempty"`
 }
 
 // Difference is one row that is not the same everywhere.
@@ -116,8 +117,9 @@ type Difference struct {
 	Losers []string `json:"losers,omitempty"`
 	// Reason says why the winner wins. For an undecided row there are no losers, and Reason says why it is undecided.
 	Reason conflict.Reason `json:"reason,omitempty"`
-	// Problem is why a repair was refused.
-	Problem string `json:"problem,omitempty"`
+	// Problem is why a repair was refused. ProblemOn is the node that has refused it, if one has.
+	Problem   string `json:"problem,omitempty"`
+	ProblemOn string `json:"-"`
 }
 
 // Version is a row on one node.

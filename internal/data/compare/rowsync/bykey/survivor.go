@@ -101,7 +101,24 @@ func (s *Survivor) readAuthors(ctx context.Context) error {
 }
 
 // Wrap says where an error comes from.
-func (s *Survivor) Wrap(err error) error { return fmt.Errorf("compare on %s: %w", s.Node, err) }
+func (s *Survivor) Wrap(err error) error { return &nodeError{node: s.Node, err: err} }
+
+// NodeOf returns the node for which Wrap has made an error; empty for any other error.
+func NodeOf(err error) string {
+	if e, is := errors.AsType[*nodeError](err); is {
+		return e.node
+	}
+	return ""
+}
+
+type nodeError struct {
+	node string
+	err  error
+}
+
+func (e *nodeError) Error() string { return fmt.Sprintf("compare on %s: %v", e.node, e.err) }
+
+func (e *nodeError) Unwrap() error { return e.err }
 
 // Open reads a table's definition on all survivors that replicate it; columns are the
 // key.
