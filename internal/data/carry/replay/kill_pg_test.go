@@ -19,35 +19,47 @@ import (
 	"healer/topology"
 )
 
-// limitedConn is a connection that is closed at the given read or write.
+// mostWritten is about two calls to the target. If an attempt could apply more, the first few would use up the gap, and the later
+// kills would interrupt nothing.
+const mostWritten = 256 << 10
+
+// limitedConn is a connection that is closed at the given read or write, or once it has written mostWritten bytes.
 type limitedConn struct {
 	net.Conn
-	left *atomic.Int64
+	left, written atomic.Int64
 }
 
-func (m limitedConn) count() {
-	if m.left.Add(-1) == 0 {
-		_ = m.Conn.Close()
+func (m *limitedConn) count() {
+	if m.left.Add(-1) == 0 || m.written.Load() > mostWritten {
+		_ = m.Close()
 	}
 }
 
-func (m limitedConn) Read(b []byte) (int, error)  { m.count(); return m.Conn.Read(b) }
-func (m limitedConn) Write(b []byte) (int, error) { m.count(); return m.Conn.Write(b) }
+func (m *limitedConn) Read(b []byte) (int, error) {
+	m.count()
+	return m.Conn.Read(b)
+}
 
-// connectLimited connects to a node; the connection is closed after life reads and
+func (m *limitedConn) Write(b []byte) (int, error) {
+	m.count()
+	m.written.Add(int64(len(b)))
+	return m.Conn.Write(b)
+}
+
+// connectLimited connects to a node; the connection is closed after at most life reads and
 // writes.
 func (l *lab) connectLimited(node, extra string, life int64) (*pgconn.PgConn, error) {
 	cfg, err := pgconn.ParseConfig(l.Mesh.Node(node).DSN() + " " + extra)
 	l.Must(err)
 	dial := cfg.DialFunc
-	left := new(atomic.Int64)
-	left.Store(life)
 	cfg.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := dial(ctx, network, addr)
-		if err != nil {
-			return nil, err
+		if err != nil || life == 0 {
+			return c, err
 		}
-		return limitedConn{c, left}, nil
+		limited := &limitedConn{Conn: c}
+		limited.left.Store(life)
+		return limited, nil
 	}
 	return pgconn.ConnectConfig(l.Context(), cfg)
 }
