@@ -34,6 +34,8 @@ const (
 	// RebuildAfter is how long any other link stands still before its node is rebuilt. DDL that was not recorded may be the cause,
 	// and it takes some seconds until that has a plan.
 	RebuildAfter = 20 * time.Second
+	// failureHolds is how long a failed copy is a reason to begin a rebuild. Later, its cause may be gone, which the next try shows.
+	failureHolds = 10 * time.Second
 	// forgetAfter is when a rebuild no longer adds to the pause before the next one.
 	forgetAfter = time.Hour
 )
@@ -77,15 +79,13 @@ type Ladder struct {
 	rebuilding bool
 	// rebuilt is when the last rebuild succeeded.
 	rebuilt time.Time
-	// uncopied is how the plans for schema changes have failed since one last worked.
-	uncopied uncopied
+	// uncopied has the nodes that have refused the primary's schema, or the rows of its new tables, since a plan for schema changes
+	// last worked. Their links may work.
+	uncopied map[string]refusals
 }
 
-// uncopied says that the nodes could not be given the primary's schema, or the rows of its new tables. Their links may work.
-type uncopied struct {
-	nodes       []string
-	first, last time.Time
-}
+// refusals is when a node first and last refused a copy.
+type refusals struct{ first, last time.Time }
 
 type follower struct {
 	// The node has stood at this LSN of the primary since then, with changes waiting.
@@ -113,12 +113,12 @@ func (l *Ladder) Step(in Input) (d Decision) {
 		d.Apply = in.apply(stopped)
 	}
 	failed := d.Apply != nil && d.Apply.Refusal == nil && l.failedOn(stopped)
-	lacks, stood := failed && lacksObject(l.failure), l.stood(in)
+	lacks, stood, refusing := failed && lacksObject(l.failure), l.stood(in), l.refusing(w.Now)
 	switch {
 	case in.begun() != "":
 		d.Rebuild, _ = l.rebuild(in, in.begun())
-	case len(stopped) == 0 && !in.SchemaChanging && l.uncopied.last.Sub(l.uncopied.first) >= RebuildAfter:
-		d.Rebuild, _ = l.rebuildHindmost(in, l.uncopied.nodes) // the status has the error of the plan
+	case len(stopped) == 0 && !in.SchemaChanging && len(refusing) > 0:
+		d.Rebuild, _ = l.rebuildHindmost(in, refusing) // the status has the error of the plan
 	case !failed:
 	case in.SchemaChanging, stood < RebuildAfter, lacks && stood < SchemaTurn:
 		d.Apply.Run = false
@@ -168,20 +168,35 @@ func (l *Ladder) Applied(plan planner.Plan, failure *topology.Fault) {
 	}
 }
 
-// NotCopied takes a lasting failure of a plan that was to make these nodes like the primary.
+// NotCopied takes a lasting failure of a plan that was to make these nodes like the primary. It counts only against the node that
+// it names, or against the only one.
 func (l *Ladder) NotCopied(primary string, nodes []string, failure *topology.Fault, now time.Time) {
 	if failure.Node != "" {
 		nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return node != failure.Node })
 	}
-	if len(nodes) == 0 || primary != l.primary || needsPerson(failure) {
+	if len(nodes) != 1 || primary != l.primary || needsPerson(failure) {
 		l.Copied()
 		return
 	}
-	l.uncopied = uncopied{nodes: nodes, first: cmp.Or(l.uncopied.first, now), last: now}
+	if l.uncopied == nil {
+		l.uncopied = map[string]refusals{}
+	}
+	l.uncopied[nodes[0]] = refusals{first: cmp.Or(l.uncopied[nodes[0]].first, now), last: now}
+}
+
+// refusing returns the nodes that have kept refusing a copy for RebuildAfter, and have just done so again.
+func (l *Ladder) refusing(now time.Time) (nodes []string) {
+	for node, r := range l.uncopied {
+		if r.last.Sub(r.first) >= RebuildAfter && now.Sub(r.last) <= failureHolds {
+			nodes = append(nodes, node)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
 }
 
 // Copied notes that no plan for schema changes is failing.
-func (l *Ladder) Copied() { l.uncopied = uncopied{} }
+func (l *Ladder) Copied() { l.uncopied = nil }
 
 // Rebuilt takes the outcome of a Decision's Rebuild. The pause before the next one grows after a success too, so that a cause which
 // keeps coming back does not keep the primary busy with copies.

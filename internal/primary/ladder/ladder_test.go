@@ -168,17 +168,21 @@ func TestSchemaIsCopiedOnlyIfAnObjectIsMissing(t *testing.T) {
 
 func TestACopyThatKeepsFailingLeadsToARebuild(t *testing.T) {
 	t.Parallel()
-	differ, both := fault(topology.FindingUnreceived), []string{"n2", "n3"}
 	on := func(node string) *topology.Fault { return &topology.Fault{Code: "schema_refused", Node: node} }
+	differ, both := on("n2"), []string{"n2", "n3"}
 	for name, c := range map[string]struct {
 		failure *topology.Fault
+		nodes   []string
 		between func(*ladder.Ladder, *ladder.Input)
+		delay   time.Duration
 		want    string
 	}{
-		"rows differ":         {failure: differ, want: "rebuild n2 from n1"},
+		"no node is named":    {failure: on("")},
+		"only one differs":    {failure: on(""), nodes: []string{"n3"}, want: "rebuild n3 from n1"},
+		"it was a while ago":  {failure: differ, delay: time.Minute},
 		"one node refuses":    {failure: on("n3"), want: "rebuild n3 from n1"},
 		"the primary refuses": {failure: on("n1")},
-		"a grant is missing":  {failure: fault("schema_rights")},
+		"a grant is missing":  {failure: &topology.Fault{Code: "schema_rights", Node: "n2"}},
 		"a plan has worked":   {failure: differ, between: func(l *ladder.Ladder, _ *ladder.Input) { l.Copied() }},
 		"a node was rebuilt":  {failure: differ, between: func(l *ladder.Ladder, in *ladder.Input) { l.Rebuilt("n2", nil, in.World.Now) }},
 		"the primary moves":   {failure: differ, between: func(_ *ladder.Ladder, in *ladder.Input) { in.Primary = "n2" }},
@@ -188,16 +192,35 @@ func TestACopyThatKeepsFailingLeadsToARebuild(t *testing.T) {
 		in := stuck()
 		in.World.Flows = nil
 		l.Step(in)
-		l.NotCopied("n1", both, c.failure, in.World.Now)
+		if c.nodes == nil {
+			c.nodes = both
+		}
+		l.NotCopied("n1", c.nodes, c.failure, in.World.Now)
 		if c.between != nil {
 			c.between(&l, &in)
 		}
 		in.World.Now = in.World.Now.Add(ladder.RebuildAfter)
 		early := summary(l.Step(in))
-		l.NotCopied("n1", both, c.failure, in.World.Now)
+		l.NotCopied("n1", c.nodes, c.failure, in.World.Now)
+		in.World.Now = in.World.Now.Add(c.delay)
 		if d := l.Step(in); early != "" || summary(d) != c.want || d.UnlessMoved {
 			t.Errorf("%s: %q, then %q; want nothing, then %q", name, early, summary(d), c.want)
 		}
+	}
+}
+
+func TestEachNodeHasItsOwnTimeToTakeACopy(t *testing.T) {
+	t.Parallel()
+	var l ladder.Ladder
+	in := stuck()
+	in.World.Flows = nil
+	l.Step(in)
+	for _, c := range []struct{ node, want string }{{"n3", ""}, {"n2", ""}, {"n3", "rebuild n3 from n1"}} {
+		l.NotCopied("n1", []string{"n2", "n3"}, &topology.Fault{Node: c.node}, in.World.Now)
+		if got := summary(l.Step(in)); got != c.want {
+			t.Errorf("after a refusal by %s: %q, want %q", c.node, got, c.want)
+		}
+		in.World.Now = in.World.Now.Add(ladder.RebuildAfter)
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
+	"healer/postgres/mark"
 	"healer/topology"
 )
 
@@ -125,7 +126,7 @@ func (r *replacing) endUnconfirmed(ctx context.Context, needed int) error {
 	}
 }
 
-// check fails unless the node has nothing of its own, and can take the source's schema. It changes nothing.
+// check fails unless the node has nothing of its own, and can take the source's schema and rows. It changes nothing.
 func (r *replacing) check(ctx context.Context) error {
 	if err := inOrder(ctx, r.links, r.rights); err != nil || ladder.Begun(r.seen, r.node) {
 		return err
@@ -140,7 +141,20 @@ func (r *replacing) check(ctx context.Context) error {
 	if err := r.barrier(ctx, outgoing); err != nil {
 		return err
 	}
-	return inOrder(ctx, r.noLocalObjects, r.noLocalRows, r.rehearseReplacing)
+	return inOrder(ctx, r.sourceComplete, r.noLocalObjects, r.noLocalRows, r.rehearseReplacing, r.rowsLoadable)
+}
+
+// sourceComplete fails if the source is itself in the middle of a schema change that came from another node, as it can be after a
+// failover. The node may then have rows or values that the source lacks.
+func (r *replacing) sourceComplete(ctx context.Context) error {
+	marks, err := agreed.Marks(ctx, r.Servers[r.source])
+	if err != nil || !slices.ContainsFunc(marks, func(m mark.Schema) bool { return m.Peer == r.node }) {
+		return err
+	}
+	return &topology.Fault{
+		Code: "not_empty", Node: r.node, Hint: "run healer schema sync to see what stops that change",
+		Err: fmt.Errorf("the primary %s has not finished an earlier schema change, so %s may have rows that it lacks", r.source, r.node),
+	}
 }
 
 // applied is the node's progress for the source.
