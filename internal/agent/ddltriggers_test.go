@@ -56,6 +56,23 @@ func (c *cluster) statusHas(texts ...string) {
 
 const unrecorded = "SET LOCAL healer.record_ddl = off; "
 
+func TestStatusIsNotHealthyWhileALateRowDiffers(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := newRecording(t, nil)
+	c.statusHas()
+	c.Must(c.Mesh.Follow(t.Context(), "n2", "n1", false))
+	c.Exec("n1", "ALTER TABLE items ADD token uuid NOT NULL DEFAULT gen_random_uuid()")
+	c.Exec("n2", "INSERT INTO items (id) VALUES (99)")
+	c.Must(c.Mesh.Follow(t.Context(), "n2", "n1", true))
+	const token = "SELECT to_jsonb(items) ->> 'token' FROM items WHERE id = 99"
+	c.selects("SELECT ("+token+") IS NOT NULL", "true")
+	c.statusHas()
+	if want := c.Text("n1", token); c.Text("n2", token) != want || c.Text("n3", token) != want {
+		t.Error("the late row differs under a healthy status")
+	}
+}
+
 func TestRecordedChangeIsNotCarriedFromTheCatalogs(t *testing.T) {
 	t.Parallel()
 	c := newRecording(t, nil)

@@ -97,6 +97,34 @@ func TestNewTableThatCannotBeCopied(t *testing.T) {
 	c.selects("TABLE banned", "0", "n2") // a rebuild would have emptied it
 }
 
+func TestNodeKeepsItsRowsIfThePrimarysCannotBeLoaded(t *testing.T) {
+	pgtest.Exhaustive(t)
+	c := newFollowers(t, trap, `CREATE FUNCTION fits(int) RETURNS boolean LANGUAGE sql AS 'SELECT true'; CREATE DOMAIN small AS int CHECK (public.fits(VALUE));
+		CREATE DOMAIN size AS small; CREATE TABLE boxes (id int PRIMARY KEY CHECK (public.fits(id)), size size)`)
+	c.Must(<-c.commit("n1", "INSERT INTO boxes VALUES (1, 10), (10, 1); CREATE OR REPLACE FUNCTION fits(int) RETURNS boolean LANGUAGE sql AS 'SELECT $1 < 10'"))
+	c.Must(<-c.commit("n1", "INSERT INTO items VALUES (-1)"))
+	c.statusHas("a row of table public.boxes on n1 violates its own check constraint", "small_check")
+	c.Must(<-c.commit("n1", "DELETE FROM boxes WHERE id = 1"))
+	c.statusHas("boxes_id_check")
+	c.selects("SELECT count(*) FROM boxes", "2", "n2", "n3")
+
+	c.Must(<-c.commit("n1", "ALTER TABLE boxes DROP CONSTRAINT boxes_id_check, ADD CHECK (public.fits(id)) NOT VALID"))
+	c.selects("SELECT concat(id, (TABLE items)) FROM boxes", "10-1")
+	c.statusHas()
+}
+
+func TestInvalidIndexDegradesTheStatus(t *testing.T) {
+	pgtest.Exhaustive(t)
+	c := newFollowers(t, "CREATE TABLE twice (id int PRIMARY KEY, n int)")
+	c.Must(<-c.commit("n1", "INSERT INTO twice VALUES (1, 0), (2, 0)"))
+	if <-c.commit("n1", "CREATE UNIQUE INDEX CONCURRENTLY once ON twice (n)") == nil {
+		t.Fatal("the index was built")
+	}
+	c.statusHas("not_reproducible", "public.once")
+	c.Must(<-c.commit("n1", "DROP INDEX once"))
+	c.statusHas()
+}
+
 // gated has a table whose copy waits for an advisory lock.
 const gated = `CREATE TABLE live (id serial PRIMARY KEY, v text); CREATE TABLE next (LIKE live INCLUDING INDEXES);
 CREATE FUNCTION gate() RETURNS boolean LANGUAGE sql AS 'SELECT pg_advisory_xact_lock_shared(7) IS NOT NULL';

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"healer/api"
 	"healer/config"
 	"healer/control"
@@ -39,10 +41,14 @@ type statusSource struct {
 	broker       *natsbus.Server
 	hooks        *hooks.Hooks
 	certificates []endpointCertificate
+
+	// marks is for lateRows.
+	marks singleflight.Group
 }
 
 // Status implements api.Source from the last observation, which is about a second old.
 func (src *statusSource) Status(ctx context.Context) api.Status {
+	late := src.lateRows(ctx, src.observer.view.observation())
 	src.observer.fresh(ctx)
 	obs, at := src.observer.view.snapshot()
 	current, last := src.history.shown()
@@ -56,7 +62,7 @@ func (src *statusSource) Status(ctx context.Context) api.Status {
 	s.Control = slices.DeleteFunc(s.Control, func(e control.Entry) bool { return e.Kind == control.RepairHold })
 	_, s.Paused = src.control.Get(control.Pause, "", time.Now())
 	agents, builds, w := src.detector.Agents(), src.gossip.Builds(), src.observer.world(obs)
-	s.Links, s.Nodes = w.Flows.WithRelayed(obs), src.nodes(w, agents, builds)
+	s.Links, s.Nodes = w.Flows.WithRelayed(obs), src.nodes(w, late, agents, builds)
 	s.RoundTrips = roundTripsOf(src.detector.Paths())
 	s.Verification = src.comparer.verificationOf()
 	s.Witnesses = witnessesOf(src.cfg.WitnessNames(), agents, builds)
@@ -70,12 +76,12 @@ func (src *statusSource) Status(ctx context.Context) api.Status {
 	return s
 }
 
-// nodes describes each node. agents are the running agents, and builds their versions.
-func (src *statusSource) nodes(w planner.World, agents []string, builds map[string]string) (out []api.Node) {
+// nodes describes each node. late is from lateRows, agents are the running agents, and builds their versions.
+func (src *statusSource) nodes(w planner.World, late map[string][]topology.Finding, agents []string, builds map[string]string) (out []api.Node) {
 	obs, unsent, findings := w.Observation, w.Unsent(), health.ByNode(src.observer.facts.of(w))
 	for _, v := range src.detector.Verdicts() {
 		state, _ := obs.Node(v.Node)
-		state.Findings = findings[v.Node]
+		state.Findings = append(findings[v.Node], late[v.Node]...)
 		n := nodeOf(v, state, slices.Contains(agents, v.Node))
 		n.Joining = obs.Rebuilding(v.Node)
 		if w.ComparisonPending(v.Node) {

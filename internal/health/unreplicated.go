@@ -1,6 +1,7 @@
 package health
 
 import (
+	"slices"
 	"strings"
 
 	"healer/topology"
@@ -16,12 +17,17 @@ type Unreplicated struct {
 	Tables []string `json:"tables"`
 	// Indexes are those that a failed concurrent build has left invalid. No command could make them on another node.
 	Indexes []string `json:"indexes"`
+	// OnTemporary are the objects that use a session's temporary table, type or function, which no other node has.
+	OnTemporary []string `json:"on_temporary"`
+	// FromOIDs are the generated columns that use tableoid, which differs between nodes.
+	FromOIDs []string `json:"from_oids"`
 	// OIDsBehind are the nodes that could give a new large object the OID of one of the primary's.
 	OIDsBehind []string `json:"-"`
 }
 
 // Findings says what a failover would lose. accepted is primary.may_lose_large_objects.
 func (u Unreplicated) Findings(accepted bool) (found []topology.Finding) {
+	found = u.irreproducible()
 	var lost []string
 	switch {
 	case !u.LargeObjects:
@@ -38,15 +44,7 @@ func (u Unreplicated) Findings(accepted bool) (found []topology.Finding) {
 	default:
 		lost = append(lost, "large objects")
 	}
-	add := func(what string, names []string) {
-		if len(names) > 0 {
-			lost = append(lost, what+" "+strings.Join(names, ", "))
-		}
-	}
-	add("the databases", u.Databases)
-	add("the replication slots", u.Slots)
-	add("changes to the extensions' tables", u.Tables)
-	add("the invalid indexes", u.Indexes)
+	lost = slices.Concat(lost, listed("the databases", u.Databases), listed("the replication slots", u.Slots), listed("changes to the extensions' tables", u.Tables))
 	if len(lost) == 0 {
 		return found
 	}
@@ -55,9 +53,32 @@ func (u Unreplicated) Findings(accepted bool) (found []topology.Finding) {
 	})
 }
 
+// irreproducible reports what makes the other nodes' schemas or rows differ from the primary's for as long as it exists.
+func (u Unreplicated) irreproducible() []topology.Finding {
+	all := slices.Concat(listed("the invalid indexes", u.Indexes), listed("the objects that depend on temporary ones:", u.OnTemporary),
+		listed("the values of the generated columns that use tableoid:", u.FromOIDs))
+	if len(all) == 0 {
+		return nil
+	}
+	return []topology.Finding{{
+		Code: "not_reproducible", Detail: "no other node can reproduce " + strings.Join(all, "; "),
+		Remedy: "drop them on the primary, and build an invalid index again",
+	}}
+}
+
+// listed returns one phrase with the names, or none if there are no names.
+func listed(what string, names []string) []string {
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{what + " " + strings.Join(names, ", ")}
+}
+
 // BeforeFailover grades a finding that says what the primary's successor would lack. It is empty for any other.
 func BeforeFailover(code string) Severity {
-	return map[string]Severity{"roles_differ": Warning, "large_objects": Warning, "local_roles_differ": Info, "not_replicated": Info}[code]
+	return map[string]Severity{
+		"roles_differ": Warning, "large_objects": Warning, "not_reproducible": Warning, "local_roles_differ": Info, "not_replicated": Info,
+	}[code]
 }
 
 func beforeFailover(n topology.NodeState, found []topology.Finding) (out []Finding) {

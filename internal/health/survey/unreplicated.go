@@ -14,7 +14,19 @@ const unreplicatedSQL = `SELECT jsonb_build_object(` + besideTablesSQL + `,
 	'tables', ARRAY(SELECT (pg_identify_object(c.tableoid, c.oid, 0)).identity FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig)
 		WHERE relkind = 'r' AND c.oid NOT IN (SELECT srrelid FROM pg_subscription_rel) ORDER BY 1),
 	'indexes', ARRAY(SELECT (pg_identify_object(c.tableoid, c.oid, 0)).identity FROM pg_index JOIN pg_class c ON c.oid = indexrelid
-		WHERE NOT indisvalid AND relkind = 'i' AND NOT EXISTS (` + buildingSQL + `) ORDER BY 1))`
+		WHERE NOT indisvalid AND relkind = 'i' AND NOT EXISTS (` + buildingSQL + `) ORDER BY 1),
+	'on_temporary', ARRAY(` + onTemporarySQL + `),
+	'from_oids', ARRAY(SELECT (pg_identify_object(c.tableoid, c.oid, adnum)).identity FROM pg_attrdef JOIN pg_class c ON c.oid = adrelid
+		WHERE strpos(adbin::text, ':varattno -6 ') > 0 AND relpersistence = 'p' ORDER BY 1))`
+
+// onTemporarySQL selects the lasting objects that depend on one in a temporary schema, or on its row type or array type. Defaults,
+// rules and the like have no schema, and are left out.
+const onTemporarySQL = `WITH RECURSIVE temporary(class, id) AS (
+		SELECT classid, objid FROM pg_namespace n JOIN pg_depend ON (refclassid, refobjid) = (n.tableoid, n.oid) WHERE starts_with(nspname, 'pg_temp_')
+		UNION SELECT classid, objid FROM temporary JOIN pg_depend ON (refclassid, refobjid) = (class, id) WHERE deptype = 'i')
+	SELECT DISTINCT concat(o.type, ' ', o.identity) FROM temporary JOIN pg_depend ON (refclassid, refobjid) = (class, id),
+		LATERAL pg_identify_object(classid, objid, objsubid) o
+	WHERE deptype = 'n' AND (classid, objid) NOT IN (TABLE temporary) AND o.schema !~ '^pg_(toast_)?temp' ORDER BY 1`
 
 // buildingSQL finds the lock that a concurrent build or drop holds on the table, whose index is invalid meanwhile. Any role can read
 // locks, but not the progress of other roles' commands.

@@ -49,7 +49,14 @@ func TestWhatAFailoverLoses(t *testing.T) {
 	if l.Mesh.Exec(t.Context(), "n1", `CREATE INDEX CONCURRENTLY failed ON replicated ((1 / id))`) == nil {
 		t.Fatal("the index was built")
 	}
+	session, err := l.Mesh.Node("n1").Connect(t.Context())
+	l.Must(err)
+	defer func() { l.Must(session.Close(t.Context())) }()
+	l.Must(session.PgConn().Exec(t.Context(), `CREATE TEMP TABLE scratch (id serial PRIMARY KEY, at oid GENERATED ALWAYS AS (tableoid) STORED);
+		CREATE TEMP TABLE holder (s scratch, id int REFERENCES scratch); CREATE TEMP VIEW seen AS TABLE holder; CREATE DOMAIN scratches AS scratch[];
+		CREATE TABLE located (at oid GENERATED ALWAYS AS (tableoid) STORED, n int DEFAULT 6, m int GENERATED ALWAYS AS (n + 1) STORED, s scratch)`).Close())
 	want := health.Unreplicated{
+		OnTemporary: []string{"table column public.located.s", "type public.scratches"}, FromOIDs: []string{"public.located.at"},
 		LargeObjects: true, Databases: []string{"reports"}, Slots: []string{"debezium"}, Tables: []string{"public.part_config"}, Indexes: []string{"public.failed"},
 	}
 	if diff := cmp.Diff(want, read()); diff != "" {

@@ -1,0 +1,60 @@
+package agent
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"healer/config"
+	"healer/internal/concurrent/parallel"
+	"healer/internal/data/migration/agreed"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+// lateRowsWait is how long a status request waits for the nodes' marks.
+const lateRowsWait = time.Second
+
+// lateRows returns a finding for each node that has applied a migration whose late rows have not been checked yet. The servers are
+// asked, because the last observation may be older than the migration, and a deployment script asks right after it.
+func (src *statusSource) lateRows(ctx context.Context, obs topology.Observation) map[string][]topology.Finding {
+	if src.cfg.Writers == config.WritersPrimary || !src.cfg.Schema.Triggers {
+		return nil
+	}
+	// Requests share one reading, so that a flood of them cannot take the connections that a recovery needs.
+	read := src.marks.DoChan("", func() (any, error) { return src.readLateRows(context.WithoutCancel(ctx), obs), nil })
+	select {
+	case result := <-read:
+		found, _ := result.Val.(map[string][]topology.Finding)
+		return found
+	case <-time.After(lateRowsWait):
+	case <-ctx.Done():
+	}
+	return nil
+}
+
+func (src *statusSource) readLateRows(ctx context.Context, obs topology.Observation) map[string][]topology.Finding {
+	ctx, cancel := context.WithTimeout(ctx, checkLimit)
+	defer cancel()
+	nodes := slices.DeleteFunc(slices.Clone(obs.Nodes), func(n topology.NodeState) bool { return !n.Reachable })
+	marks := make([][]mark.Schema, len(nodes))
+	_ = parallel.Errors(nodes, func(i int, n topology.NodeState) (err error) { // the next observation reports a node that does not answer
+		marks[i], err = agreed.Marks(ctx, src.servers[n.Name])
+		return err
+	})
+	unchecked := func(m mark.Schema) bool {
+		peer, _ := obs.Node(m.Peer)
+		_, reported := m.Doubts()
+		return m.Table != 0 && peer.Reachable && !reported
+	}
+	found := map[string][]topology.Finding{}
+	for i, n := range nodes {
+		if slices.ContainsFunc(marks[i], unchecked) {
+			found[n.Name] = []topology.Finding{{
+				Code: "late_rows", Detail: "rows that were written during a migration may differ until agents have checked them",
+				Remedy: "wait a few seconds; if this persists: healer schema sync --dry-run",
+			}}
+		}
+	}
+	return found
+}
