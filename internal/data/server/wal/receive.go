@@ -102,7 +102,7 @@ func (r *receiver) run(ctx context.Context) error {
 				}
 				continue
 			}
-			return fmt.Errorf("the replication stream from %s failed: %w", r.from.opts.Node, err)
+			return r.failed(err)
 		}
 		r.gotMessage = true
 		if err := r.handle(ctx, msg); err != nil {
@@ -178,13 +178,13 @@ func (r *receiver) handle(ctx context.Context, msg pgproto3.BackendMessage) erro
 	switch msg := msg.(type) {
 	case *pgproto3.CopyData:
 		if err := r.copyData(ctx, msg.Data); err != nil {
-			return fmt.Errorf("the replication stream from %s failed: %w", r.from.opts.Node, err)
+			return r.failed(err)
 		}
 		return nil
 	case *pgproto3.ErrorResponse:
-		return fmt.Errorf("the replication stream from %s failed: %w", r.from.opts.Node, pgconn.ErrorResponseToPgError(msg))
+		return r.failed(pgconn.ErrorResponseToPgError(msg))
 	case *pgproto3.CopyDone:
-		return fmt.Errorf("the replication stream from %s failed: %w", r.from.opts.Node, io.ErrUnexpectedEOF)
+		return r.failed(io.ErrUnexpectedEOF)
 	default: // notices, parameter changes
 		return nil
 	}
@@ -301,7 +301,7 @@ func (r *receiver) newChunk() {
 func (r *receiver) status(replyRequested bool) error {
 	r.lastStatus = time.Now()
 	if err := sendStatus(r.from.conn, r.received, 0, replyRequested); err != nil {
-		return fmt.Errorf("the replication stream from %s failed: %w", r.from.opts.Node, err)
+		return r.failed(err)
 	}
 	return nil
 }
@@ -325,4 +325,8 @@ func sendStatus(conn *pgconn.PgConn, written, flushed topology.LSN, replyRequest
 		_, err = conn.Conn().Write(message)
 	}
 	return err
+}
+
+func (r *receiver) failed(err error) error {
+	return fmt.Errorf("the replication stream from %s failed: %w", r.from.opts.Node, err)
 }
