@@ -117,7 +117,7 @@ func TestInvalidIndexDegradesTheStatus(t *testing.T) {
 	pgtest.Exhaustive(t)
 	c := newFollowers(t, "CREATE TABLE twice (id int PRIMARY KEY, n int)")
 	c.Must(<-c.commit("n1", "INSERT INTO twice VALUES (1, 0), (2, 0)"))
-	if <-c.commit("n1", "CREATE UNIQUE INDEX CONCURRENTLY once ON twice (n)") == nil {
+	if c.Mesh.Exec(t.Context(), "n1", "CREATE UNIQUE INDEX CONCURRENTLY once ON twice (n)") == nil {
 		t.Fatal("the index was built")
 	}
 	c.statusHas("not_reproducible", "public.once")

@@ -17,6 +17,7 @@ import (
 	"healer/internal/agent/schedule"
 	"healer/internal/data/repair/repairs"
 	"healer/internal/health"
+	"healer/internal/primary/ladder"
 	"healer/planner"
 	"healer/topology"
 )
@@ -83,7 +84,7 @@ func (src *statusSource) nodes(w planner.World, late map[string][]topology.Findi
 		state, _ := obs.Node(v.Node)
 		state.Findings = append(findings[v.Node], late[v.Node]...)
 		n := nodeOf(v, state, slices.Contains(agents, v.Node))
-		n.Joining = obs.Rebuilding(v.Node)
+		n.Joining = obs.Rebuilding(v.Node) || ladder.Begun(obs, v.Node)
 		if w.ComparisonPending(v.Node) {
 			n.Uncompared = uncompared(v.Node, obs)
 		}
