@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -11,61 +12,88 @@ import (
 	"healer/topology"
 )
 
-// constraintScansSQL selects each table that has CHECK constraints, with a query that names one which a row violates. Those of its
-// columns' domains are included. Constraints that are NOT VALID are not, because a dump adds them after the rows.
-const constraintScansSQL = `WITH RECURSIVE typed(rel, col, type) AS (
-	SELECT attrelid, attname, atttypid FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE typtype = 'd' AND NOT attisdropped
-	UNION ALL SELECT rel, col, typbasetype FROM typed JOIN pg_type t ON t.oid = type WHERE typtype = 'd'
-), checks(rel, name, holds) AS (
-	SELECT conrelid, conname, pg_get_expr(conbin, conrelid) FROM pg_constraint WHERE contype = 'c' AND convalidated AND conrelid <> 0
-	UNION ALL SELECT rel, conname, format('SELECT %s FROM (SELECT %I) v(value)', pg_get_expr(conbin, 0), col)
-	FROM typed JOIN pg_constraint ON contypid = type WHERE contype = 'c' AND convalidated
+// constraintScansSQL selects each table whose rows are tested when they are loaded, with a query that names a constraint which a
+// row violates. Constraints that are NOT VALID are left out, because a dump adds them after the rows.
+//
+// A domain may lie at any depth in a column's type, so parts has a query for the values of each element, field and bound. A stored
+// generated column violates nothing, but its expression may raise an error.
+const constraintScansSQL = `WITH RECURSIVE tables AS (
+	SELECT c.oid FROM pg_class c WHERE ` + isUserTable + ` AND c.relkind = 'r' AND has_table_privilege(c.oid, 'SELECT')
+), parts(rel, type, query) AS (
+	SELECT attrelid, atttypid, format('SELECT %I', attname) COLLATE "C" FROM pg_attribute WHERE attrelid IN (TABLE tables) AND attnum > 0 AND NOT attisdropped
+	UNION ALL SELECT rel, part.type, format('SELECT %s FROM (%s) v(value) %s', part.value, query, part.filter)
+	FROM parts JOIN pg_type t ON t.oid = parts.type, LATERAL (
+		SELECT typbasetype, 'value', '' WHERE typtype = 'd'
+		UNION ALL SELECT typelem, 'unnest(value)', '' WHERE typcategory = 'A' AND typelem <> 0
+		UNION ALL SELECT rngtypid, 'unnest(value)', '' FROM pg_range WHERE rngmultitypid = t.oid
+		UNION ALL SELECT rngsubtype, bound, format('WHERE %s IS DISTINCT FROM NULL', bound)
+		FROM pg_range, unnest('{lower(value),upper(value)}'::text[]) bound WHERE rngtypid = t.oid
+		UNION ALL SELECT atttypid, format('(value).%I', attname), 'WHERE value IS DISTINCT FROM NULL'
+		FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0 AND NOT attisdropped
+	) part(type, value, filter)
+), tests(rel, name, fails) AS (
+	SELECT conrelid, conname, format('NOT (%s)', pg_get_expr(conbin, conrelid)) FROM pg_constraint WHERE conrelid IN (TABLE tables) AND contype = 'c' AND convalidated
+	UNION ALL SELECT rel, conname, format('EXISTS (SELECT FROM (%s) v(value) WHERE NOT (%s))', query, pg_get_expr(conbin, 0))
+	FROM parts JOIN pg_constraint ON contypid = type WHERE contype = 'c' AND convalidated
+	UNION ALL SELECT adrelid, attname, format('num_nulls(%s) < 0', pg_get_expr(adbin, adrelid))
+	FROM pg_attrdef JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum) WHERE adrelid IN (TABLE tables) AND attgenerated = 's'
 )
-SELECT c.oid::regclass::text, format('SELECT name FROM (SELECT CASE %s END FROM ONLY %s) r(name) WHERE name IS NOT NULL LIMIT 1',
-	string_agg(format('WHEN NOT (%s) THEN %L', holds, name), ' '), c.oid::regclass)
-FROM checks JOIN pg_class c ON c.oid = rel WHERE ` + isUserTable + ` AND c.relkind = 'r' AND has_table_privilege(c.oid, 'SELECT')
-GROUP BY c.oid ORDER BY 1`
+SELECT rel::regclass::text, format('SELECT name FROM (SELECT CASE %s END FROM ONLY %s) r(name) WHERE name IS NOT NULL LIMIT 1',
+	string_agg(format('WHEN %s THEN %L', fails, name), ' '), rel::regclass)
+FROM tests GROUP BY rel ORDER BY 1`
 
 // rowsLoadable fails if a row of the source no longer passes its own CHECK constraint, which may depend on the time or on a function
 // that has changed. No copy could load that row, so the node would be left empty.
 func (r *replacing) rowsLoadable(ctx context.Context) error {
-	conn, err := r.Servers[r.source].Session(ctx)
+	return loadable(ctx, r.Servers[r.source])
+}
+
+func loadable(ctx context.Context, source *postgres.Server) error {
+	conn, err := source.Session(ctx)
 	if err != nil {
 		return err
 	}
 	defer postgres.Hangup(conn)
 	if err := db.Configure(ctx, conn, append(db.TextSettings(), db.Set("default_transaction_read_only", "on"))); err != nil {
-		return postgres.Wrap(r.source, err)
+		return postgres.Wrap(source.Name(), err)
 	}
 	scans, err := db.Query(ctx, conn, constraintScansSQL)
 	if err != nil {
-		return postgres.Wrap(r.source, err)
+		return postgres.Wrap(source.Name(), err)
 	}
 	for _, scan := range scans {
-		if err := r.scanConstraints(ctx, conn, string(scan[0]), string(scan[1])); err != nil {
+		if err := scanConstraints(ctx, conn, source.Name(), string(scan[0]), string(scan[1])); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (r *replacing) scanConstraints(ctx context.Context, conn *pgconn.PgConn, table, sql string) error {
+func scanConstraints(ctx context.Context, conn *pgconn.PgConn, node, table, sql string) error {
 	violated, err := db.Query(ctx, conn, sql)
-	err = postgres.Wrap(r.source, err)
+	err = postgres.Wrap(node, err)
 	switch {
 	case len(violated) > 0:
-		return r.unloadable(fmt.Errorf("a row of table %s on %s violates its own check constraint %q", table, r.source, violated[0][0]))
-	case postgres.Is(err, "25006"): // read_only_sql_transaction: the constraint's function writes, so only the copy can tell
+		return unloadable(node, fmt.Errorf("a row of table %s on %s violates its own check constraint %q", table, node, violated[0][0]))
+	case untestable(err):
 		return nil
 	case err == nil, ctx.Err() != nil, topology.ClassOf(err) != topology.Permanent:
 		return err
 	}
-	return r.unloadable(fmt.Errorf("a check constraint of table %s fails on %s with the error %q", table, r.source, serverMessage(err)))
+	return unloadable(node, fmt.Errorf("a check constraint or generated column of table %s fails on %s with the error %q", table, node, serverMessage(err)))
 }
 
-func (r *replacing) unloadable(why error) error {
+// untestable reports whether only the copy can tell: a constraint's function writes, or the query itself is refused, for example because
+// it names a schema that Healer's role may not use.
+func untestable(err error) bool {
+	const readOnlyTransaction = "25006"
+	pg, is := errors.AsType[*pgconn.PgError](err)
+	return is && (pg.Code == readOnlyTransaction || pg.Position > 0)
+}
+
+func unloadable(node string, why error) error {
 	return &topology.Fault{
-		Code: "rows_unloadable", Node: r.source, Err: fmt.Errorf("%w, so the table cannot be copied", why),
-		Hint: "on " + r.source + ", correct the rows, or drop the constraint and add it again as NOT VALID",
+		Code: "rows_unloadable", Node: node, Err: fmt.Errorf("%w, so the table cannot be copied", why),
+		Hint: "on " + node + ", correct the rows, or drop the constraint and add it again as NOT VALID",
 	}
 }
