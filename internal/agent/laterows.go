@@ -12,8 +12,9 @@ import (
 	"healer/topology"
 )
 
-// lateRowsWait is how long a status request waits for the nodes' marks.
-const lateRowsWait = time.Second
+// lateRowsWait is how long a status request waits for the nodes' marks. With freshWait it stays below the second that a
+// readiness probe usually gets, even if a server hangs.
+const lateRowsWait = 500 * time.Millisecond
 
 // lateRows returns a finding for each node that has applied a migration whose late rows have not been checked yet. The servers are
 // asked, because the last observation may be older than the migration, and a deployment script asks right after it.
