@@ -73,6 +73,26 @@ func TestStatusIsNotHealthyWhileALateRowDiffers(t *testing.T) {
 	}
 }
 
+func TestConversionWithoutOtherWritersLeavesNoLateRows(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := newRecording(t, nil)
+	c.Exec("n2", "INSERT INTO items VALUES (2, 0)")
+	c.selects("SELECT count(*) FROM items", "2")
+	c.Exec("n1", "ALTER TABLE items ALTER price TYPE bigint USING price * 100")
+	c.selects("SELECT sum(price) FROM items", "700")
+	c.Eventually("agents have checked the conversion", func() error {
+		s, err := c.status("n1")
+		if strings.Contains(fmt.Sprint(s.Reasons), "late_rows") {
+			t.Fatal(s.Reasons)
+		}
+		if left := c.Text("n2", "SELECT count(*)::text FROM pg_replication_origin WHERE roname ~ '^healer:schema:'"); left != "0" {
+			return fmt.Errorf("%s marks are left", left)
+		}
+		return err
+	})
+}
+
 func TestRecordedChangeIsNotCarriedFromTheCatalogs(t *testing.T) {
 	t.Parallel()
 	c := newRecording(t, nil)

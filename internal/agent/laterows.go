@@ -8,6 +8,7 @@ import (
 	"healer/config"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/migration/agreed"
+	"healer/internal/workflow/schemachange"
 	"healer/postgres/mark"
 	"healer/topology"
 )
@@ -16,7 +17,7 @@ import (
 // readiness probe usually gets, even if a server hangs.
 const lateRowsWait = 500 * time.Millisecond
 
-// lateRows returns a finding for each node that has applied a migration whose late rows have not been checked yet. The servers are
+// lateRows returns a finding for each node that has applied a migration whose late rows have yet to be checked. The servers are
 // asked, because the last observation may be older than the migration, and a deployment script asks right after it.
 func (src *statusSource) lateRows(ctx context.Context, obs topology.Observation) map[string][]topology.Finding {
 	if src.cfg.Writers == config.WritersPrimary || !src.cfg.Schema.Triggers {
@@ -43,10 +44,16 @@ func (src *statusSource) readLateRows(ctx context.Context, obs topology.Observat
 		marks[i], err = agreed.Marks(ctx, src.servers[n.Name])
 		return err
 	})
+	origins := map[string]topology.NodeState{}
+	origin := func(name string) topology.NodeState {
+		if n, _ := obs.Node(name); n.Reachable && origins[name].Name == "" {
+			origins[name] = src.engine.Observe(ctx, name)
+		}
+		return origins[name]
+	}
 	unchecked := func(m mark.Schema) bool {
 		peer, _ := obs.Node(m.Peer)
-		_, reported := m.Doubts()
-		return m.Table != 0 && peer.Reachable && !reported
+		return peer.Reachable && schemachange.MayHaveLateRows(m, origin)
 	}
 	found := map[string][]topology.Finding{}
 	for i, n := range nodes {

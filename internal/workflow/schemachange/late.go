@@ -69,6 +69,15 @@ func isRecorded(m mark.Schema) bool {
 	return is
 }
 
+// MayHaveLateRows reports whether a mark is for a table or column of a recorded change whose origin has since received another node's
+// transaction. Otherwise no late row has spread yet. origin is called with the name of that node.
+func MayHaveLateRows(m mark.Schema, origin func(string) topology.NodeState) bool {
+	made, recorded := recordOf(m)
+	return recorded && m.Table != 0 && slices.ContainsFunc(origin(m.Author).Subscriptions, func(sub topology.Subscription) bool {
+		return sub.Provider != "" && sub.Progress > made.seen[sub.ID]
+	})
+}
+
 // lateTable is a marked table on the node that may have written late rows.
 type lateTable struct {
 	mark mark.Schema

@@ -104,7 +104,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.mark(late jsonb, rel oid DEFAULT 0, attnum
 	WITH made AS MATERIALIZED (SELECT (extract(epoch FROM clock_timestamp() - '2000-01-01 00:00+00') * 1000000)::bigint AS at)
 	SELECT pg_replication_origin_create(name) FROM (
 		SELECT format('healer:schema:%s:%s/%s/%s/"%s"/', current_database(), pg_current_xact_id()::xid, rel, attnum, peer) || CASE rel WHEN 0 THEN '""/0/0/""/""/' ELSE
-			format('"%s"/%s/0/"%s"/"%s"/', late ->> 'author', (late ->> 'xid')::bigint, evidence, concat_ws(' ', made.at, CASE attnum WHEN 0 THEN nullif(concat_ws(' ', late ->> 'seen', late ->> 'defaults'), '') END)) END
+			format('"%s"/%s/0/"%s"/"%s"/', late ->> 'author', (late ->> 'xid')::bigint, evidence, concat_ws(' ', made.at, late ->> 'seen', CASE attnum WHEN 0 THEN late ->> 'defaults' END)) END
 		FROM made, jsonb_object_keys(healer_ddl.settings() -> 'nodes') peer
 		WHERE peer <> healer_ddl.node_name() AND (rel = 0 OR attnum > 0 OR peer = late ->> 'author')
 	) m(name) WHERE pg_replication_origin_oid(name) IS NULL
