@@ -80,7 +80,7 @@ func (g *Group) UnknownProvider() error {
 		for _, to := range g.Nodes {
 			if sub, unknown := to.UnknownTo(from.Name); unknown {
 				return topology.Faultf(topology.Transient, topology.FindingLinkUnknown,
-					"the publisher of subscription %s on %s has not been identified yet; it may be %s", sub.Name, to.Name, from.Name)
+					"Healer must wait until it knows which node subscription %s on %s connects to; it may be %s", sub.Name, to.Name, from.Name)
 			}
 		}
 	}

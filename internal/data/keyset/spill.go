@@ -89,7 +89,7 @@ func (s *spill) number(name string) uint64 {
 
 func (s *spill) name(i uint64) (string, error) {
 	if i >= uint64(len(s.names)) {
-		return "", errors.New("a temporary file of row keys is damaged")
+		return "", fmt.Errorf("a temporary file in %s, in which Healer lists the primary keys of changed rows, is damaged", s.dir)
 	}
 	return s.names[i], nil
 }
@@ -317,7 +317,7 @@ func (t *Touched) Close() error {
 	dir := t.spill.dir
 	t.spill.dir = ""
 	if !strings.HasPrefix(filepath.Base(dir), spillPrefix) {
-		return fmt.Errorf("%s is not a directory for Healer's temporary files of row keys", dir)
+		return fmt.Errorf("internal error: %s was not removed, because it is not one of Healer's temporary directories", dir)
 	}
 	return os.RemoveAll(dir)
 }

@@ -275,7 +275,7 @@ func (t *Touched) mergeTable(name topology.TableName, of *Touched, from *Table) 
 		if order == nil {
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "key_differs",
-				Err: fmt.Errorf("table %s has the key %q on one surviving node and %q on another",
+				Err: fmt.Errorf("cannot match the rows of table %s between the surviving nodes: its key columns are %q on one node and %q on another",
 					name, have.Columns, from.Columns),
 				Hint: "give the table the same primary key on every node",
 			}

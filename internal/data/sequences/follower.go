@@ -116,7 +116,7 @@ func (f *Follower) gaugeOf(node string) (*gauge, error) {
 	s := f.servers[node]
 	switch {
 	case s == nil:
-		return nil, fmt.Errorf("there is no node %s", node)
+		return nil, fmt.Errorf("cannot read the sequences of %s, because no node of that name is configured", node)
 	case f.primary != nil && f.primary.server == s:
 		return f.primary, nil
 	}

@@ -79,7 +79,7 @@ func filledBy(all []*guess) map[tableColumn]*guess {
 
 func (h *handover) readHistory(ctx context.Context, fills map[tableColumn]*guess) error {
 	if h.history == nil {
-		return errors.New("no recent WAL is retained")
+		return errors.New("no WAL is retained for Healer on this node")
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyWithin)
 	defer cancel()

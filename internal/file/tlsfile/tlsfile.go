@@ -3,7 +3,6 @@ package tlsfile
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -92,7 +91,7 @@ func stampOf(path string) stamp {
 func read(f Files) (content, error) {
 	var c content
 	if (f.Cert == "") != (f.Key == "") {
-		return c, errors.New("a certificate and its key must be given together, but one of the two is missing")
+		return c, fmt.Errorf("a TLS certificate and its private key must be given together, but the certificate file is %q and the key file is %q", f.Cert, f.Key)
 	}
 	if f.Cert != "" {
 		chain, err := textfile.Read(f.Cert)

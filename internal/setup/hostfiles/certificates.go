@@ -65,7 +65,7 @@ func (m *maker) authority() error {
 		return fault(fmt.Errorf("cannot load CA certificate %s with the key %s: %w", public, m.CAKey, err), "restore both from a backup; "+startOver)
 	}
 	if end := pair.Leaf.NotAfter; end.Before(m.Now.Add(RenewWithin)) {
-		return fault(fmt.Errorf("the CA in %s is valid only until %s", public, end.Format(time.DateOnly)), startOver)
+		return fault(fmt.Errorf("no certificates are issued, because CA certificate %s is valid only until %s", public, end.Format(time.DateOnly)), startOver)
 	}
 	m.ca = authority{pair.Leaf, signer}
 	return nil

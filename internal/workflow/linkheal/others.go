@@ -34,12 +34,12 @@ func (s *attempt) awaitOthers(ctx context.Context, pairs []engine.Pair) (blocked
 			case sub.TakenOver() && s.options.adopts(sub.Takeover.Cause):
 				return true // no other attempt is running
 			case sub.Takeover.Cause == topology.CauseSchema:
-				hopeless = fmt.Errorf("link %s -> %s cannot catch up until the subscriber has a table or column that the publisher sends", sub.Provider, node)
+				hopeless = fmt.Errorf("replication from %s to %s cannot catch up, because %[2]s lacks a table or column that %[1]s publishes", sub.Provider, node)
 			case sub.TakenOver() || !workerless(sub):
 			case s.options.Migrated || s.resolver.atDuplicate(ctx, obs, node, sub):
 				return true
 			case s.resolver.KeepsFailing(ctx, Stopped{engine.Pair{From: sub.Provider, To: node}, sub.Name}, failed):
-				hopeless = fmt.Errorf("link %s -> %s has stopped with an error other than a duplicate key", sub.Provider, node)
+				hopeless = fmt.Errorf("replication from %s to %s has stopped with an error other than a duplicate key: see the server log of %[2]s", sub.Provider, node)
 			}
 			return false
 		})

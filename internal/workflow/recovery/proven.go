@@ -31,7 +31,8 @@ func (r *Run) checkProgressCommitted(ctx context.Context, p planner.Plan, node s
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: node,
 		Hint: "start the node that was the source of the interrupted recovery: it has the transaction",
-		Err: fmt.Errorf("a recovery of the transactions from failed node %s was interrupted on %s: cannot tell whether the transaction at LSN %s was committed there, and no other surviving node has it",
+		Err: fmt.Errorf("the replay of transactions from failed node %s was interrupted, and Healer cannot tell whether %s committed the last one (LSN %s); "+
+			"no other surviving node has that transaction",
 			p.Node, node, sub.Progress),
 	}
 }

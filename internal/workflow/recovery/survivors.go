@@ -48,7 +48,7 @@ func (r *Run) awaitCaughtUp(ctx context.Context, await func(context.Context, []e
 func (r *Run) anyLost(nodes []string) error {
 	for _, n := range r.Lost() {
 		if slices.Contains(nodes, n) {
-			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "%s has been declared failed", n)
+			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "the recovery was interrupted, because %s, which takes part in it, has been declared failed too", n)
 		}
 	}
 	return nil

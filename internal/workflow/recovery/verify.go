@@ -86,8 +86,8 @@ func (r *Run) atWatermark(ctx context.Context, p planner.Plan) error {
 		if (lagged && at < lane.To) || (!lagged && at != sub.Progress) {
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "off_watermark", Node: node,
-				Hint: "replication origin " + sub.Origin + " was changed by hand or by another program: healer status",
-				Err: fmt.Errorf("the replication origin for %s is at an unexpected LSN, %s: "+
+				Hint: "replication origin " + sub.Origin + " was changed by hand or by another program: stop that, then run healer verify",
+				Err: fmt.Errorf("the recovery of %s cannot finish, because the replication origin that tracks its changes is at an unexpected LSN, %s: "+
 					"it was at %s when the subscription was disabled, and the recovery ends at %s", p.Node, at, sub.Progress, p.Watermark),
 			}
 		}

@@ -69,7 +69,7 @@ func noSource(obs topology.Observation, node string) error {
 	fault := &topology.Fault{
 		Class: topology.Conflict, Code: string(planner.ComparisonWaits), Node: node,
 		Hint: "another node may have to rejoin first: see healer status",
-		Err:  fmt.Errorf("cannot rejoin the former primary %s yet: the transactions that it never replicated must be checked against a node that continued without it after the failover, and no such node is available", node),
+		Err:  fmt.Errorf("cannot rejoin the former primary %s yet: no node that has the writes made since the failover is available to compare its rows with", node),
 	}
 	if len(down) > 0 {
 		fault.Err = fmt.Errorf("%w: start %s", fault.Err, strings.Join(down, ", "))

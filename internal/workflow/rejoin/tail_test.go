@@ -338,7 +338,7 @@ func TestTailWaitsForASourceThatTakesPart(t *testing.T) {
 		_, err := d.Engine.Fence(d.ctx, n.Name, sub, other.Identity)
 		d.Must(err)
 	}
-	if said, err := d.run("n2", "n3"); err == nil || !strings.Contains(err.Error(), "must be checked against a node that continued without it") {
+	if said, err := d.run("n2", "n3"); err == nil || !strings.Contains(err.Error(), "no node that has the writes made since the failover is available") {
 		t.Errorf("the run says %q, %v", said, err)
 	}
 }

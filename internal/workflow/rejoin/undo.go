@@ -226,7 +226,7 @@ func (t *tailAttempt) linksTo(nodes ...string) []engine.Pair {
 	}).Links
 }
 
-var errStopped = errors.New("an apply worker on the former primary has stopped")
+var errStopped = errors.New("the former primary cannot catch up, because one of its subscriptions has no running apply worker: see its server log")
 
 // await runs before rows are compared again. It waits until the node and the source have applied what the readers had committed.
 //

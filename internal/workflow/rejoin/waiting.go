@@ -23,7 +23,7 @@ import (
 // undo, and a comparison would have to end their sessions to see their rows. So the undo takes those rows from the source's WAL.
 
 // errConfirmed says that a commit has stopped waiting, so that its rows may have been written again.
-var errConfirmed = errors.New("a commit that waited for synchronous replication has meanwhile become visible, so its rows may have changed again")
+var errConfirmed = errors.New("rows must be compared again, because a commit that was waiting for synchronous replication completed during the comparison")
 
 // passAroundWaiting is a pass of the undo that lets the source's waiting commits go on waiting.
 func (b *tailUndo) passAroundWaiting(ctx context.Context) (left, err error) {

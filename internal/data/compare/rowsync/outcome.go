@@ -105,7 +105,7 @@ func (r Outcome) Err() error {
 		}
 	case failed >= 0:
 		return &topology.Fault{
-			Class: topology.Permanent, Code: "rows_differ", Hint: "see healer verify",
+			Class: topology.Permanent, Code: "rows_differ", Hint: "fix the cause, then run healer verify to compare the table again",
 			Err: fmt.Errorf("table %s could not be compared: %s", r.Skipped[failed].Table, r.Skipped[failed].Why),
 		}
 	case copying >= 0:

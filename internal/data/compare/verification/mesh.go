@@ -3,6 +3,7 @@ package verification
 import (
 	"context"
 	"errors"
+	"fmt"
 	"reflect"
 	"slices"
 	"time"
@@ -142,7 +143,7 @@ func (m Mesh) confirm(ctx context.Context, compared ...rowsync.Spec) error {
 		case now.Problem != "":
 			return errors.New(now.Problem)
 		case !reflect.DeepEqual(now, was):
-			return errors.New("the table's publications or subscriptions changed while it was compared")
+			return fmt.Errorf("the comparison of table %s was discarded, because its publications or subscriptions changed while it ran", was.Name)
 		}
 	}
 	return nil

@@ -3,6 +3,7 @@ package verification
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -138,7 +139,7 @@ func (v *Verifier) open(ctx context.Context, obs topology.Observation) error {
 	i := slices.IndexFunc(n.Slots, func(s topology.Slot) bool { return s.Name == v.o.Slot })
 	switch {
 	case !n.Reachable:
-		return errors.New("the node's server is unreachable")
+		return fmt.Errorf("cannot read the WAL of %s to compare its recently written rows, because its PostgreSQL server is unreachable", v.o.Node)
 	case i < 0 || n.Slots[i].WALStatus == "lost":
 		return errors.New(noSlot(v.o.Slot))
 	}

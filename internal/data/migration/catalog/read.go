@@ -16,7 +16,7 @@ import (
 )
 
 // ErrBusy means that the schema is being changed, and can be read once that change has been committed.
-var ErrBusy = errors.New("another transaction is changing the schema")
+var ErrBusy = errors.New("the schema cannot be read until a transaction that is running DDL has ended")
 
 // Read reads the schema. Any role may do that; the session must not be in a transaction. earlier is a previous snapshot of the
 // same server, or nil. Its SQL definitions are reused, so the server generates (with pg_get_indexdef and the like) only those

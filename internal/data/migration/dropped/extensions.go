@@ -32,7 +32,7 @@ func (s *Saving) admitExtensions(ctx context.Context, conn *pgconn.PgConn, lock 
 			}
 			got, err := conn.Exec(ctx, sql+"; SELECT EXISTS (SELECT FROM ONLY "+schema.QuoteTable(name)+")").ReadAll()
 			if err != nil {
-				return fmt.Errorf("cannot look for rows in %s: %w", name, err)
+				return fmt.Errorf("cannot check whether table %s is empty before dropping %s: %w", name, c.From.String(), err)
 			}
 			if !db.IsTrue(got[2].Rows[0][0]) {
 				continue

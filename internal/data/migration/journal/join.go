@@ -57,7 +57,7 @@ func (m Mesh) Admit(ctx context.Context, node, source string, sets [][]string) e
 	}
 	own, model := named(node), named(source)
 	if own < 0 || model < 0 {
-		return fmt.Errorf("cannot set up the replication of schema changes: %s or %s does not accept writes", node, source)
+		return fmt.Errorf("cannot set up the replication of schema changes: %s or %s is unreachable or is a standby, and both must accept writes", node, source)
 	}
 	m.Settings = states[model].Settings
 	// Put the node last: it may be a copy of a peer and have the same place, which the peer must keep.

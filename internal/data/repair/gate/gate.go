@@ -24,7 +24,7 @@ type Gate interface {
 }
 
 // ErrMissing is the error for a write that was attempted without a gate.
-var ErrMissing = errors.New("internal error: a write was attempted without the check that permits repairs")
+var ErrMissing = errors.New("internal error: Healer refused its own repair of rows, because it had not checked that the repair is allowed; report this as a bug")
 
 // Of returns g or, if g is nil, a gate that refuses everything. Forgetting to set the gate must not bypass it.
 func Of(g Gate) Gate {

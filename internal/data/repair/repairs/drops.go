@@ -27,13 +27,19 @@ func (r *Repair) Room() (int64, error) {
 // AdmitUnsaved returns nil if an operator has approved dropping the object without saving its rows.
 func (r *Repair) AdmitUnsaved(what, why string) error {
 	if !r.Automatic() {
-		return &topology.Fault{Code: permit.CodeHeld, Hint: "drop it by hand", Err: fmt.Errorf("%sthe rows of %s, which therefore is not dropped: %s", notSaved, what, why)}
+		return &topology.Fault{
+			Code: permit.CodeHeld, Hint: "if you do not need the rows, drop it by hand",
+			Err: fmt.Errorf("%sthe rows of %s (%s); Healer does not drop it without a backup of its rows", notSaved, what, why),
+		}
 	}
 	g, of := r.gate, scope{table: topology.TableName{Name: what}} // each column of a table needs its own approval
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.has(control.RepairApproval, of.subject(unsaved)) {
-		return g.hold(of, unsaved, &topology.Fault{Code: permit.CodeHeld, Err: fmt.Errorf("%sthe rows of %s, whose drop therefore waits for approval: %s", notSaved, what, why)})
+		return g.hold(of, unsaved, &topology.Fault{
+			Code: permit.CodeHeld,
+			Err:  fmt.Errorf("%sthe rows of %s (%s); dropping it without a backup of its rows waits for approval", notSaved, what, why),
+		})
 	}
 	return nil
 }

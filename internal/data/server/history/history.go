@@ -37,7 +37,7 @@ var (
 	// ErrNoPublication is in the error about a node whose WAL cannot be decoded.
 	ErrNoPublication = errors.New("cannot decode the node's WAL: decoding needs a publication or replication set that already existed when that WAL was written, and there is none")
 
-	errMoved = errors.New("the replication slot was advanced or dropped while it was being copied")
+	errMoved = errors.New("the replication slot that retains this WAL was advanced or dropped while Healer was making a temporary copy of the slot")
 )
 
 const (

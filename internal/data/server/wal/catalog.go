@@ -144,7 +144,8 @@ func (c *Catalog) identify(ctx context.Context, attrs []attribute, p *Present) e
 		}
 		found, ok = align(columns, attrs)
 		if !ok {
-			p.Unclear = errors.Join(fmt.Errorf("the table has the columns %q in the WAL but %q now, and Healer cannot tell which were renamed, dropped or added", p.Rel.Names(), p.Columns), err)
+			p.Unclear = errors.Join(fmt.Errorf("the table was altered after these changes were written: it had the columns %q then and has %q now, "+
+				"and Healer cannot tell which were renamed, dropped or added", p.Rel.Names(), p.Columns), err)
 			return nil
 		}
 	}

@@ -125,7 +125,7 @@ func (w *walsender) readSlot(ctx context.Context) (now slotState, err error) {
 	got, err := w.conn.Exec(ctx, `SELECT catalog_xmin, restart_lsn, pg_catalog.pg_current_wal_flush_lsn(), `+oldestSQL+`
 FROM pg_catalog.pg_replication_slots WHERE restart_lsn IS NOT NULL AND slot_name = `+db.QuoteLiteral(w.opts.Slot)).ReadAll()
 	if err == nil && len(got[0].Rows) == 0 {
-		err = errors.New("the slot is gone, or the WAL that it needs has been removed")
+		err = errors.New("cannot read changes from the slot, because it has been dropped or invalidated (see wal_status in pg_replication_slots)")
 	}
 	if err != nil {
 		return now, fmt.Errorf("replication slot %s on %s: %w", w.opts.Slot, w.opts.Node, err)
@@ -183,7 +183,7 @@ func (c *copyWriter) Write(row []byte) (int, error) {
 	}
 	value := w.take(int(w.uint32("value length")), "value")
 	if w.err == nil && len(w.b) > 0 {
-		w.err = errors.New("the server sent more than one row in a single COPY message")
+		w.err = errors.New("protocol violation: the server sent more than one row in a single COPY message")
 	}
 	if w.err != nil {
 		return 0, fmt.Errorf("COPY: %w", w.err)

@@ -115,7 +115,7 @@ func (r *Reader) next(ctx context.Context) (err error) {
 		case MsgRelation:
 			r.relations[m.Rel.ID] = m.Rel
 		case MsgOrigin:
-			return r.from.Malformed(errors.New("an Origin message does not directly follow a Begin message"))
+			return r.from.Malformed(errors.New("logical replication protocol violation: an Origin message does not directly follow a Begin message"))
 		case MsgType, MsgMessage:
 		}
 	}
@@ -143,7 +143,8 @@ func (r *Reader) row() (err error) {
 		return err
 	}
 	if n := len(c.Rel.Columns); c.New != nil && len(c.New) != n || c.Old != nil && len(c.Old) != n {
-		return r.from.Malformed(fmt.Errorf("a row of table %s does not have the same number of columns as the table", c.Rel.Table))
+		return r.from.Malformed(fmt.Errorf("logical replication protocol violation: a row of table %s does not have the same number of columns "+
+			"as the Relation message that describes the table (%d)", c.Rel.Table, n))
 	}
 	if c.Journal() {
 		r.inRecord = c.Kind == MsgInsert
@@ -169,7 +170,7 @@ func (r *Reader) relation(id uint32) (*Relation, error) {
 	if rel := r.relations[id]; rel != nil {
 		return rel, nil
 	}
-	return nil, r.from.Malformed(fmt.Errorf("a change to relation %d came without a Relation message that describes it", id))
+	return nil, r.from.Malformed(fmt.Errorf("logical replication protocol violation: a change to the table with OID %d came without a Relation message that describes it", id))
 }
 
 // PerRelation caches a value for each table, for the user of a Reader. An entry expires when the stream sends a new Relation

@@ -205,7 +205,7 @@ func (w *wire) tuple(buf Tuple) Tuple {
 			d.Text = w.take(int(w.uint32("value length")), "value")
 		default:
 			if w.err == nil {
-				w.err = fmt.Errorf("column value of unknown kind %q", byte(d.Kind))
+				w.err = fmt.Errorf("logical replication protocol violation: column value of unknown kind %q", byte(d.Kind))
 			}
 		}
 		if w.err != nil {
@@ -271,7 +271,7 @@ func (d *Decoder) Decode(b []byte) (Message, error) {
 		m.RelID = w.uint32("relation id")
 		m.OldKind = w.byte("row marker")
 		if w.err == nil && m.OldKind != 'K' && m.OldKind != 'O' {
-			w.err = fmt.Errorf("row marker is %q, expected K or O", m.OldKind)
+			w.err = fmt.Errorf("logical replication protocol violation: the old row of a DELETE is marked %q, expected K or O", m.OldKind)
 		}
 		m.Old = w.tuple(d.oldBuf)
 	case MsgTruncate:
@@ -279,7 +279,7 @@ func (d *Decoder) Decode(b []byte) (Message, error) {
 	case MsgType, MsgMessage:
 		// Ignored on purpose: the target has its own types, and logical messages are not rows.
 	default:
-		return Message{}, fmt.Errorf("pgoutput message of unknown kind %q", b[0])
+		return Message{}, fmt.Errorf("logical replication protocol violation: pgoutput message of unknown kind %q", b[0])
 	}
 	if w.err != nil {
 		return Message{}, fmt.Errorf("pgoutput message %q: %w", b[0], w.err)
@@ -295,7 +295,7 @@ func (d *Decoder) Decode(b []byte) (Message, error) {
 
 func (w *wire) expectNew(mark byte) {
 	if w.err == nil && mark != 'N' {
-		w.err = fmt.Errorf("row marker is %q, expected N", mark)
+		w.err = fmt.Errorf("logical replication protocol violation: the new row of an INSERT or UPDATE is marked %q, expected N", mark)
 	}
 }
 

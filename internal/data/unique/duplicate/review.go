@@ -328,7 +328,8 @@ func Referenced(incoming []schema.ForeignKey, key []string, from, to integrity.R
 		for _, name := range f.ParentColumns {
 			switch _, stored := from[name]; {
 			case f.Period, !stored:
-				return nil, fmt.Errorf("foreign key %s does not allow Healer to point rows of %s to another parent row", f.Name, f.Child.Name)
+				return nil, fmt.Errorf("the rows of %s cannot be pointed to the duplicate row that would be kept, "+
+					"because their foreign key %s uses PERIOD or references a generated column", f.Child.Name, f.Name)
 			case slices.Contains(key, name), from[name] == nil:
 			case to[name] == nil:
 				return nil, fmt.Errorf("the duplicate row that would be kept has NULL in column %s, so the rows of %s that reference this column cannot be pointed to that row", name, f.Child.Name)
