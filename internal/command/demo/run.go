@@ -26,7 +26,7 @@ const clusterName = "demo"
 var ErrInterrupted = errors.New("interrupted")
 
 // ErrNotConverged is the error if the nodes differ at the end.
-var ErrNotConverged = errors.New("the nodes do not have the same rows")
+var ErrNotConverged = errors.New("the demo failed: the nodes do not have the same rows")
 
 // run is one run of the demo.
 type run struct {

@@ -108,7 +108,7 @@ func (f *grownFile) insert(check config.DSNCheck) error {
 	lines := strings.Split(string(src), "\n")
 	first, last, ok := config.NodeLines(src, f.cfg.Nodes[len(f.cfg.Nodes)-1].Name)
 	if !ok || !strings.HasPrefix(strings.TrimLeft(lines[first-1], " "), "- ") {
-		return cli.Hint(fmt.Errorf("cannot add an entry to the list of nodes in %s because of the way the list is formatted", f.path), "add this entry yourself: "+f.entry)
+		return cli.Hint(fmt.Errorf("cannot add an entry to the list of nodes in %s automatically: Healer can only extend a YAML list in which each node begins on its own line with \"- \"", f.path), "add this entry yourself: "+f.entry)
 	}
 	indent, _, _ := strings.Cut(lines[first-1], "-")
 	f.text = strings.Join(slices.Insert(lines, last, indent+f.entry), "\n")

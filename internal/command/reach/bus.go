@@ -61,7 +61,7 @@ func (b *Bus) Finish(ctx context.Context) error {
 		case !b.Status().Connected && time.Since(began) > dialLimit:
 			err = errors.New("no NATS server answers")
 		case postgres.Pause(limited, 10*time.Millisecond) != nil:
-			err = errors.New("timed out waiting for NATS to confirm that it has stored this command's events")
+			err = errors.New("timed out waiting for NATS to confirm that it has stored this command's events, so they may be missing from the cluster's event history")
 		}
 	}
 	if err != nil {

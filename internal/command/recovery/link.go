@@ -242,7 +242,7 @@ func (l *linksHealed) verdict(ctx context.Context) error {
 	for _, f := range l.Left {
 		errs = append(errs, &topology.Fault{
 			Code: string(f.Cause.Kind), Hint: f.Cause.Remedy,
-			Err: fmt.Errorf("replication on link %s -> %s stays stopped: %s", f.Provider, f.Subscriber, f.Cause.Detail),
+			Err: fmt.Errorf("replication from %s to %s is still stopped: %s", f.Provider, f.Subscriber, f.Cause.Detail),
 		})
 	}
 	return errors.Join(errs...)

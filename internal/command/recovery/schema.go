@@ -152,7 +152,7 @@ func (m *cluster) readSchemas(ctx context.Context, o schemaOrder, w planner.Worl
 			}
 		}
 	} else if !slices.Contains(sound, o.from) {
-		return nil, q, &topology.Fault{Code: string(planner.NodeNotReady), Node: o.from, Hint: "healer status", Err: errors.New("cannot copy schema changes from this node, because it is not a fully replicating member of the cluster at the moment")}
+		return nil, q, &topology.Fault{Code: string(planner.NodeNotReady), Node: o.from, Hint: "healer status shows why; wait until the node is healthy, or name another node with --from", Err: errors.New("cannot copy schema changes from this node, because it is not a fully replicating member of the cluster at the moment")}
 	}
 	for _, node := range followers {
 		now, err := schemachange.Read(ctx, m.Servers[node], m.Config.Schema.Local, nil)

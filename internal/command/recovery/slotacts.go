@@ -88,7 +88,7 @@ yourself you must repeat its name with --yes.`),
 			case (*lsn == "") == (*at == ""):
 				return errors.New("give either --to-lsn or --to-time")
 			case *name == "":
-				return errors.New("--slot is missing: healer slots list has the names")
+				return errors.New("--slot is missing: name a replication slot, as shown by healer slots list")
 			case *lsn != "":
 				to, err = topology.ParseLSN(*lsn)
 			default:
@@ -180,7 +180,7 @@ retains. Agents create a new recovery slot where one is missing.`),
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return f.run(cmd, func(m *cluster) error {
 			if *name == "" {
-				return errors.New("--slot is missing: healer slots list --all has the names")
+				return errors.New("--slot is missing: name a replication slot, as shown by healer slots list --all")
 			}
 			return m.known("node", *node)
 		}, func(m *cluster) error {

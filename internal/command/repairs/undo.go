@@ -167,7 +167,7 @@ func (c chosen) undo(ctx context.Context, r *verify.Restorer, dryRun bool) (u un
 		t, failed := &u.Tables[i], failures[name]
 		t.count(again[name])
 		if failed == nil && t.refused > 0 {
-			failed = fmt.Errorf("%d rows could not be restored: remove the cause, and run the command again", t.refused)
+			failed = fmt.Errorf("%d rows could not be restored: correct the problem that is listed for each row, and run the command again", t.refused)
 		}
 		if failed != nil {
 			t.Error, err = failed.Error(), errors.Join(err, fmt.Errorf("table %s: %w", name, failed))

@@ -86,7 +86,7 @@ func (a audit) each(work func(node string, n *nodeAudit) error) {
 
 func (n *nodeAudit) note(err error) {
 	if postgres.Is(err, "42501") {
-		err = fmt.Errorf("%w; run the output of healer grants as a superuser", err)
+		err = fmt.Errorf("%w; Healer's role lacks a privilege: as a superuser, run the SQL that healer grants prints", err)
 	}
 	if err != nil {
 		n.problems = append(n.problems, err.Error())
@@ -136,7 +136,7 @@ func (a audit) confirm(ctx context.Context) {
 	a.each(func(_ string, n *nodeAudit) error {
 		if late != nil && len(n.suspects) > 0 {
 			clear(n.suspects)
-			return fmt.Errorf("rows violate constraints, but replication has not caught up and may still correct them: %w", late)
+			return fmt.Errorf("some rows seem to violate constraints, but changes that have not been replicated yet may correct them; check again when replication has caught up: %w", late)
 		}
 		for c, suspects := range n.suspects {
 			rows, err := c.Still(ctx, n.conn, suspects)

@@ -22,7 +22,7 @@ func (m *comparison) fencedOff(origin string) error {
 			return &topology.Fault{
 				Class: topology.Transient, Code: "not_fenced", Node: n.Name,
 				Hint: "start an agent, which disables the survivors' subscriptions to a lost node; see healer status",
-				Err:  fmt.Errorf("%s is not fenced off from %s: Healer has not yet stopped its subscription to that node, so it may still receive changes from there", n.Name, origin),
+				Err:  fmt.Errorf("cannot repair the rows written by %s yet: Healer has not disabled this node's subscription to %[1]s, so more changes may still arrive", origin),
 			}
 		}
 	}

@@ -125,7 +125,7 @@ func pick(all []rowsync.Spec, patterns []pattern, exists func(topology.TableName
 		case err != nil:
 			return nil, err
 		case !ok:
-			fault.Err = fmt.Errorf("there is no table %s on the nodes", p.text)
+			fault.Err = fmt.Errorf("there is no table %s on the nodes: check the name given in --tables", p.text)
 			return nil, fault
 		}
 		add(rowsync.Spec{Name: name})

@@ -49,7 +49,7 @@ FROM (
 func (s *Session) Newest(ctx context.Context) (at int64, known bool, err error) {
 	got, err := db.Query(ctx, s.conn, fmt.Sprintf(newestSQL, db.FarXIDs, db.OidList(s.originIDs)), []byte(s.Target.OriginName))
 	if err != nil {
-		return 0, false, s.wrap(fmt.Errorf("cannot look for the last transaction of %s: %w", s.Target.Origin, err))
+		return 0, false, s.wrap(fmt.Errorf("cannot read the commit timestamp of the last transaction that was replicated from %s: %w", s.Target.Origin, err))
 	}
 	if len(got) == 0 {
 		return 0, false, nil

@@ -46,7 +46,7 @@ FROM (
 ) w WHERE w.id IN (%s) LIMIT %d`
 	got, err := db.Query(ctx, s.conn, fmt.Sprintf(query, doubtRange, db.OidList(s.originIDs), n))
 	if err != nil {
-		return false, s.wrap(fmt.Errorf("cannot look for the last transaction of %s: %w", s.Target.Origin, err))
+		return false, s.wrap(fmt.Errorf("cannot read commit timestamps to check whether the last transaction replayed from %s was committed: %w", s.Target.Origin, err))
 	}
 	if len(got) == 0 {
 		return false, s.unproven(ctx)
@@ -75,9 +75,9 @@ func (s *Session) unproven(ctx context.Context) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: s.Target.Node,
-		Err: fmt.Errorf("cannot tell whether transaction %s of %s was committed on this node: the commit timestamps of this node's last %d transactions show none that was replicated from %[2]s, and older ones are not searched",
+		Err: fmt.Errorf("cannot tell whether an interrupted recovery committed transaction %s of %s on this node: Healer searches only the node's last %d transactions, and none of them came from %[2]s",
 			s.progress, s.Target.Origin, doubtRange),
-		Hint: "compare the rows of the surviving nodes by hand",
+		Hint: "start the node from which that recovery was copying; if it is gone, compare the surviving nodes with healer verify --between NODE,NODE, and rebuild the one that is behind",
 	}
 }
 

@@ -52,7 +52,7 @@ func Replay(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap) 
 }
 
 // errAgain ends a pass over the gap and asks for another one.
-var errAgain = errors.New("the missing transactions have to be read again")
+var errAgain = errors.New("the replay has to start over, and decode the missing transactions from the WAL again")
 
 // pass reads the gap once.
 func pass(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap, report *apply.Report, known *passMemory) (_ *keyset.Touched, err error) {
@@ -121,7 +121,7 @@ func (r *replay) finishCheck(ctx context.Context, known *passMemory) error {
 		return err
 	}
 	if r.gap.Again == nil {
-		return fmt.Errorf("the WAL of %s cannot be read a second time to apply the transactions of %s; the first pass only checked that none is missing", r.gap.Source, r.gap.Origin)
+		return fmt.Errorf("the WAL of %s has all the missing transactions of %s, but they were not applied: that requires decoding the WAL a second time, which this replay cannot do", r.gap.Source, r.gap.Origin)
 	}
 	known.complete = true
 	return errAgain
@@ -317,9 +317,9 @@ func (r *replay) classify(ctx context.Context, tx wal.Transaction) error {
 	if tx.OriginLSN <= r.last {
 		return &topology.Fault{
 			Class: topology.Permanent, Code: "origin_regressed", Node: r.gap.Source,
-			Err: fmt.Errorf("replicated transactions are out of order in this node's WAL: the one with origin LSN %s from %s is followed by one with origin LSN %s, so some LSNs of %[2]s were used twice",
+			Err: fmt.Errorf("cannot replay the transactions of %[2]s from this node's WAL: their origin LSNs do not increase (%[1]s is followed by %[3]s), as can happen after a restore from a backup",
 				r.last, r.gap.Origin, tx.OriginLSN),
-			Hint: "compare the rows of the surviving nodes by hand, and rebuild the node that is behind",
+			Hint: "compare the surviving nodes with healer verify --between NODE,NODE, and rebuild the one that is behind",
 		}
 	}
 	r.last, r.newest = tx.OriginLSN, max(r.newest, r.tx.time)

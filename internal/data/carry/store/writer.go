@@ -72,7 +72,7 @@ func (w *Writer) Append(message []byte) error {
 		message[0] |= streamed
 	}
 	if !wellFormed(message) || !w.add(message) {
-		return fmt.Errorf("unexpected pgoutput message %.1q of %d bytes", message, len(message))
+		return fmt.Errorf("cannot store the replication stream from the primary: it has a malformed or unexpected pgoutput message (type %.1q, %d bytes)", message, len(message))
 	}
 	switch {
 	case w.out.size()+frameHeader >= segmentSize:

@@ -18,7 +18,7 @@ type Applied struct {
 	Obstacle conflict.Obstacle
 }
 
-var errLeftOut = errors.New("a transaction was not applied")
+var errLeftOut = errors.New("the replay stopped at a transaction that cannot be applied safely")
 
 // Apply applies the transactions from the session's progress up to until, and stops at the first one that the rule rejects. The
 // progress, which is flushed to disk, then shows where the rejected transactions begin. tables lists the tables that the

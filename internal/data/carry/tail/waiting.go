@@ -14,7 +14,7 @@ import (
 )
 
 // ErrNotByRow says that the effect of waiting commits on the rows of a tail cannot be worked out row by row.
-var ErrNotByRow = errors.New("cannot tell which rows were changed by the commits that are waiting for confirmation from another node")
+var ErrNotByRow = errors.New("cannot tell which rows were changed by the transactions whose COMMIT is still waiting for synchronous replication")
 
 // maxWaitingBytes limits the changes of waiting commits that are kept in memory.
 const maxWaitingBytes = 64 << 20

@@ -38,7 +38,7 @@ func (h *History) OwnCommits(ctx context.Context, node string, from topology.LSN
 
 func (h *History) commits(ctx context.Context, node string, from topology.LSN, counts func(origin string) bool, most int) (times []int64, _ error) {
 	if h == nil || from == 0 {
-		return nil, fmt.Errorf("cannot read the recent WAL of %s: no replication slot of Healer's retains it, or the LSN to start from is unknown", node)
+		return nil, fmt.Errorf("cannot read the recent WAL of %s: either Healer has no replication slot there that retains it, or Healer does not know at which LSN to start", node)
 	}
 	log, err := h.open(ctx, from)
 	if err != nil {
@@ -46,7 +46,7 @@ func (h *History) commits(ctx context.Context, node string, from topology.LSN, c
 	}
 	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // it was only read
 	if log.From != from {
-		return nil, fmt.Errorf("the WAL that %s retains begins at %s, but is needed from %s", node, log.From, from)
+		return nil, fmt.Errorf("cannot decode the WAL of %s from LSN %s: Healer's replication slot there retains it only from LSN %s", node, from, log.From)
 	}
 	for m, err := range wal.NewReader(log.Stream).Changes(ctx) {
 		if err != nil {

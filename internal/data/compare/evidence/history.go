@@ -134,7 +134,7 @@ func (n Node) consult(ctx context.Context, tab *schema.Table, columns []schema.K
 		err = db.Numbers(got[0], &id)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot look for table %s in the WAL of %s: %w", tab.Name, n.Name, err)
+		return fmt.Errorf("cannot look up the OID of table %s on %s, which is needed to find the table's changes in the WAL: %w", tab.Name, n.Name, err)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -16,13 +16,13 @@ import (
 // has changed. Tables without a key are left out. It fails if the node no longer has the WAL at from.
 func (h *History) Overlap(ctx context.Context, node string, authors map[string]string, from topology.LSN, late string) (map[topology.TableName]*TailTable, error) {
 	if h == nil || from == 0 {
-		return nil, fmt.Errorf("cannot read the recent WAL of %s: no replication slot of Healer's retains it, or the LSN to start from is unknown", node)
+		return nil, fmt.Errorf("cannot read the recent WAL of %s: either Healer has no replication slot there that retains it, or Healer does not know at which LSN to start", node)
 	}
 	// Use a temporary History: h serves as evidence, and must cover all of the retained WAL.
 	part := NewHistory(func(ctx context.Context, _ topology.LSN) (Log, error) {
 		log, err := h.open(ctx, from)
 		if err == nil && log.From != from {
-			err = errors.Join(fmt.Errorf("the WAL that %s retains begins at %s, but is needed from %s", node, log.From, from), log.Stream.Close(ctx))
+			err = errors.Join(fmt.Errorf("cannot decode the WAL of %s from LSN %s: Healer's replication slot there retains it only from LSN %s", node, from, log.From), log.Stream.Close(ctx))
 		}
 		return log, err
 	}, h.connect)

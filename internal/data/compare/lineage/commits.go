@@ -19,7 +19,7 @@ const (
 	quiet = 100_000
 )
 
-var errUndated = errors.New("its commit timestamps do not show when it was promoted")
+var errUndated = errors.New("the time of the server's promotion cannot be determined from its commit timestamps")
 
 // read collects the commit timestamps of the server and its peers. The server's are read again at the end, so that they
 // include every transaction that the peers have received from it since it started.
@@ -61,7 +61,7 @@ func (l *attempt) date(ctx context.Context) error {
 	}
 	i := slices.IndexFunc(l.self.Forks, func(f topology.Fork) bool { return f.Timeline == l.Timeline })
 	if i < 0 {
-		return errors.New("the promoted server's timeline history does not contain the timeline that the node was on when it last replicated")
+		return errors.New("the promoted server does not descend from the old primary: its timeline history lacks the timeline on which this node last replicated")
 	}
 	l.fork = l.self.Forks[i].SwitchLSN
 	at, err := l.Engine.ForkedAt(ctx, l.Node, l.fork)
@@ -76,7 +76,7 @@ func (l *attempt) date(ctx context.Context) error {
 	}
 	visible, err := l.Engine.Committed(ctx, l.Node)
 	if err == nil && !visible.After(at) {
-		err = errors.New("its clock is behind the old primary's clock")
+		err = errors.New("the promoted server's clock is behind the old primary's clock, so their commit timestamps cannot be compared")
 	}
 	l.boundary, l.horizon = at.UnixMicro(), visible.UnixMicro()
 	return err

@@ -133,9 +133,9 @@ func unanswered(ask conflict.Question) error {
 	case "":
 		return nil
 	case conflict.AskTime:
-		return fmt.Errorf("it is unknown which row was written later; %s --prefer NODE", remedy)
+		return fmt.Errorf("Healer cannot tell which of the two rows with the same unique value was written later; %s --prefer NODE", remedy)
 	default:
-		return fmt.Errorf("the conflict policy is set to stop; %s --conflicts last_update_wins", remedy)
+		return fmt.Errorf("the conflict policy is \"stop\", so Healer does not choose between two rows with the same unique value; %s --conflicts last_update_wins", remedy)
 	}
 }
 

@@ -38,7 +38,7 @@ func hiddenRows(stuck []*Suspect) *topology.Fault {
 
 func unsettled(suspects []*Suspect) error {
 	return &topology.Fault{
-		Class: topology.Transient, Code: "unsettled",
+		Class: topology.Transient, Code: "unsettled", Hint: "try again under a lighter write load",
 		Err: fmt.Errorf("%d rows cannot be compared, because they keep being changed: %s",
 			len(suspects), list(suspects)),
 	}

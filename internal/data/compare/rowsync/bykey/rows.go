@@ -353,7 +353,7 @@ func (t *Compared) named(set RowSet) ([]*Suspect, error) {
 	named := map[string]bool{}
 	for i, k := range set.Keys {
 		if len(k) != len(t.On[0].Key) {
-			return nil, fmt.Errorf("cannot look up a row of table %s: the given key has %d values, but the table's key has %d columns", t.Name, len(k), len(t.On[0].Key))
+			return nil, fmt.Errorf("cannot look up a row of table %s: its recorded key has %d values, but the table's key has %d columns; the primary key or replica identity may have been changed since", t.Name, len(k), len(t.On[0].Key))
 		}
 		if id := schema.Spelling(t.On[0].Key, k).ID(); t.Whole || !named[id] {
 			s := &Suspect{Table: t, Key: k, Touch: &keyset.Row{}}

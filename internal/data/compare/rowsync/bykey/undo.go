@@ -232,7 +232,7 @@ func (v *Verifier) keepMoved(ctx context.Context, t *Compared, rows []*undoing) 
 	}
 	for i, u := range moved {
 		if old[i].missing() {
-			u.State, u.Problem = UndoRefused, errors.New("the repair changed this row's key when it merged the row's parent (by foreign key) with a duplicate; the row under the new key is not deleted, because the row under the old key has not been restored")
+			u.State, u.Problem = UndoRefused, errors.New("this row is kept, because deleting it would lose data: the repair moved it here from another key, and the row with that old key has not been restored")
 		}
 	}
 	return nil

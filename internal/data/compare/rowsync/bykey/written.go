@@ -205,7 +205,7 @@ func (w *Writes) Await(ctx context.Context, until topology.LSN) error {
 		case passed >= until || err != nil:
 			return err
 		case ctx.Err() != nil:
-			return fmt.Errorf("the WAL was decoded only up to %s, but is needed up to %s: %w", passed, until, context.Cause(ctx))
+			return fmt.Errorf("gave up waiting for logical decoding on %s, which has reached LSN %s but has to reach %s: %w", w.node, passed, until, context.Cause(ctx))
 		}
 		select {
 		case <-moved:
