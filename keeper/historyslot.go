@@ -119,7 +119,7 @@ func (l *historySlotLoop) act(ctx context.Context, a historySlotAction, t topolo
 	}
 	if a.mark != t.Marked {
 		if err := l.store.MarkHistory(ctx, a.mark); err != nil {
-			return fmt.Errorf("cannot update the replication origin in which Healer records since when its history slot has retained WAL: %w", err)
+			return fmt.Errorf("cannot record the slot's starting point in a replication origin: %w", err)
 		}
 	}
 	if a.create {

@@ -56,10 +56,10 @@ const (
 // New checks the options; nothing runs before Start.
 func New(o Options) (*Keeper, error) {
 	if o.Node == "" || o.Store == nil {
-		return nil, errors.New("keeper: the options Node and Store are required")
+		return nil, errors.New("programming error: the Go caller of keeper.New must set Options.Node and Options.Store")
 	}
 	if slices.Contains(o.Peers, o.Node) {
-		return nil, errors.New("keeper: " + o.Node + " cannot be its own peer")
+		return nil, errors.New("programming error: the Go caller of keeper.New must not list the node itself, " + o.Node + ", in Options.Peers")
 	}
 	k := &Keeper{
 		node: o.Node, store: o.Store, needed: o.Needed, onEvent: o.OnEvent, log: o.Log, woken: make(chan struct{}),

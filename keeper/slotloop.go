@@ -103,7 +103,7 @@ func (l *slotLoop) read(ctx context.Context) (PeerView, []topology.Slot, error) 
 	view.Name = l.peer
 	slots, err := within(ctx, l.k.limits.Read, l.k.store.Slots)
 	if err != nil {
-		return view, nil, fmt.Errorf("cannot list the slots: %w", err)
+		return view, nil, fmt.Errorf("cannot read pg_replication_slots: %w", err)
 	}
 	return view, slots, nil
 }

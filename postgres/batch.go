@@ -58,7 +58,7 @@ func decode(queries []Query, answers [][]byte) error {
 			continue
 		}
 		if err := json.Unmarshal(answers[i], q.Into); err != nil {
-			return fmt.Errorf("cannot read the server's answer: %w", err)
+			return fmt.Errorf("internal error: cannot parse the JSON result of one of Healer's own queries (please report this as a bug): %w", err)
 		}
 	}
 	return nil
@@ -175,7 +175,7 @@ func firstValue(pipe *pgconn.Pipeline, q Query) ([]byte, error) {
 	}
 	reader, ok := got.(*pgconn.ResultReader)
 	if !ok {
-		return nil, errors.New("the server returned no result for a statement")
+		return nil, errors.New("internal error: the server returned no result for one of Healer's own queries (please report this as a bug)")
 	}
 	switch res := reader.Read(); {
 	case res.Err != nil || q.Into == nil:

@@ -26,8 +26,8 @@ func waitingBriefly() Query {
 // the rows written since that LSN still have to be verified. The change is atomic and safe to repeat.
 func (s *Server) MarkGap(ctx context.Context, lost string, from, to topology.LSN) (topology.GapMark, error) {
 	if to < from {
-		return topology.GapMark{}, topology.Faultf(topology.Permanent, "gap_backwards", "invalid range of missing transactions of %s: it ends at LSN %v, "+
-			"before its start at %v", lost, to, from)
+		return topology.GapMark{}, topology.Faultf(topology.Permanent, "gap_backwards", "internal error: the range of transactions to recover from %s ends at LSN %v, "+
+			"before its start at %v (please report this as a bug)", lost, to, from)
 	}
 	made := topology.GapMark{Origin: lost, From: from, To: to, Mark: mark.Gap(s.Database(), lost, from, to)}
 	if first, err := s.MarkFirst(ctx, mark.GapsOf(s.Database(), lost), made.Mark); err != nil || first {
@@ -75,7 +75,7 @@ func (s *Server) UnmarkGap(ctx context.Context, lost string, to topology.LSN) er
 			if g.To > to {
 				return &topology.Fault{
 					Class: topology.Conflict, Code: "gap_grew", Node: s.name,
-					Err: fmt.Errorf("cannot mark the recovery of %s as finished: another agent or command has extended it to LSN %v, and this run has verified it only up to %v", lost, g.To, to),
+					Err: fmt.Errorf("the recovery of %s is not finished yet: another agent or command is replaying its transactions up to LSN %v, and this run has verified them only up to %v", lost, g.To, to),
 				}
 			}
 			if err := DropMark(ctx, tx, g.Mark); err != nil {

@@ -150,7 +150,7 @@ func (e *Engine) awaitApplied(ctx context.Context, p awaitedLink, lsn topology.L
 			look = time.Now().Add(max(enabledCheckEvery, 5*pause))
 		}
 		if err := postgres.Pause(ctx, pause); err != nil {
-			return fmt.Errorf("%s has applied the changes of %s up to LSN %v, not yet to %v: %w", p.To, p.From, applied, lsn, err)
+			return fmt.Errorf("stopped waiting for %s to catch up with %s: it has applied changes up to LSN %v, but must reach %v: %w", p.To, p.From, applied, lsn, err)
 		}
 	}
 }

@@ -159,7 +159,7 @@ func (e *Engine) addNeeded(ctx context.Context, w *neededTables, node, peer, aut
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "publications_differ", Node: node,
 				Hint: "publish the table with the same row filter and columns on every node",
-				Err:  errors.New("table " + t.String() + " is not published with the same row filter and columns by all nodes and to all subscribers"),
+				Err:  errors.New("table " + t.String() + " has different row filters (WHERE) or column lists in different publications"),
 			}
 		}
 		w.tables[t] = shape

@@ -77,7 +77,7 @@ func (e *Engine) Fence(ctx context.Context, node string, sub topology.Subscripti
 	}
 	if sub.Provider == "" {
 		return topology.Fence{}, topology.Faultf(topology.Permanent, "no_provider",
-			"%s: cannot fence (disable) subscription %q, because it is not known which node it reads from", node, sub.Name)
+			"%s: cannot disable subscription %q for a recovery, because Healer cannot tell which node is its publisher: run healer doctor", node, sub.Name)
 	}
 	t, err := e.dialectOf(ctx, s)
 	if err != nil {
@@ -222,7 +222,8 @@ func (e *Engine) Unfence(ctx context.Context, node string, fence topology.Fence)
 	}
 	m, ok := mark.ParseFence(s.Database(), fence.Mark)
 	if !ok {
-		return topology.Faultf(topology.Permanent, "bad_mark", "cannot enable the subscription again: replication origin %q is not one that Healer creates when it disables a subscription in database %s", fence.Mark, s.Database())
+		return topology.Faultf(topology.Permanent, "bad_mark", "%s: internal error: cannot enable subscription %q again, because Healer's record of disabling it, replication origin %q, "+
+			"has an invalid name for database %s (please report this as a bug)", node, fence.Subscription, fence.Mark, s.Database())
 	}
 	t, err := e.dialectOf(ctx, s)
 	if err != nil {

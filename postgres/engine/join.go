@@ -150,7 +150,7 @@ func (e *Engine) named(ctx context.Context, s *postgres.Server, name string) (Su
 	}
 	at := slices.IndexFunc(subs, func(sub Subscription) bool { return sub.Name == name })
 	if at < 0 {
-		return Subscription{}, topology.Faultf(topology.Transient, "no_subscription", "%s: subscription %q was dropped just after it was created", s.Name(), name)
+		return Subscription{}, topology.Faultf(topology.Transient, "no_subscription", "%s: subscription %q was dropped by another session just after Healer had created it: try again", s.Name(), name)
 	}
 	return subs[at], nil
 }

@@ -74,7 +74,7 @@ func (t nodeDialect) begins(reading []byte) (postgres.Begins, error) {
 	if d, ok := t.Dialect.(Dated); ok {
 		return d.Begins(reading)
 	}
-	return postgres.Begins{}, fmt.Errorf("engine %s does not report when transactions were committed: give an LSN instead", t.Name())
+	return postgres.Begins{}, fmt.Errorf("cannot find a WAL position by time, because Healer cannot read commit times from %s: give an LSN instead", t.Name())
 }
 
 // resolve returns what an operator has to run first, followed by "; and ".

@@ -172,7 +172,7 @@ func (e *Engine) tablesOf(ctx context.Context, s *postgres.Server, id uint32) (t
 		return tables, err
 	}
 	if err := s.JSON(ctx, &tables, fmt.Sprintf(tablesSQL, t.Tables("$1::bigint")), int64(id)); err != nil {
-		return tables, fmt.Errorf("cannot read the tables of the subscription: %w", err)
+		return tables, fmt.Errorf("cannot list the tables of the subscription with OID %d: %w", id, err)
 	}
 	return tables, nil
 }

@@ -26,7 +26,7 @@ const identitiesSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object(
 func readIdentities(ctx context.Context, tx postgres.Tx, names []topology.TableName) (map[topology.TableName]string, error) {
 	asked, err := json.Marshal(names)
 	if err != nil {
-		return nil, fmt.Errorf("cannot encode the table names for a query: %w", err)
+		return nil, fmt.Errorf("internal error: cannot encode table names as JSON (please report this as a bug): %w", err)
 	}
 	if len(names) == 0 {
 		asked = []byte("[]")

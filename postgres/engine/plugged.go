@@ -189,8 +189,8 @@ func (e *Engine) sets(ctx context.Context, source, target, lost string) ([]strin
 	if len(out) > 0 {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "no_publication", Node: source,
-			Hint: "add the table to the same replication set on every node; changes written before that cannot be decoded",
-			Err:  fmt.Errorf("none of the replication sets %q on %s has table %v, which %s receives from %s", from.Publications, source, out[0].TableName, target, lost),
+			Hint: "add the table to the same replication set on every node; if " + target + " lacks changes from before that, rebuild it",
+			Err:  fmt.Errorf("cannot replay the changes of %s to %s from this node: table %v is in none of its replication sets %q", lost, target, out[0].TableName, from.Publications),
 		}
 	}
 	return from.Publications, nil

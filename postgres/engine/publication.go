@@ -59,8 +59,8 @@ func (e *Engine) Publications(ctx context.Context, source, target, lost string) 
 	}
 	return nil, &topology.Fault{
 		Class: topology.Permanent, Code: "no_publication", Node: source,
-		Hint: "the node's agent creates publication " + pubAll + "; WAL written before that cannot be decoded",
-		Err:  fmt.Errorf("no publication of %s covers table %v, which %s receives from %s", source, uncovered[0], target, lost),
+		Hint: "start the agent of " + source + ", which adds the table to publication " + pubAll + "; if " + target + " lacks changes from before that, rebuild it",
+		Err:  fmt.Errorf("cannot replay the changes of %s to %s from this node: no publication here includes all rows and columns of table %v", lost, target, uncovered[0]),
 	}
 }
 

@@ -35,7 +35,7 @@ func (e *Engine) MoveRelay(ctx context.Context, node string, sub topology.Subscr
 }
 
 func takeoverChanged(node string, sub topology.Subscription) error {
-	return topology.Faultf(topology.Conflict, "link_changed", "%s: cannot work on subscription %q, because another Healer operation has taken it over", node, sub.Name)
+	return topology.Faultf(topology.Conflict, "link_changed", "%s: cannot work on subscription %q, because another Healer agent or command is now working on it: wait for that to finish", node, sub.Name)
 }
 
 // endRelayForFence ends a relay, within the transaction that disables its subscription because the provider is lost. Transactions
@@ -48,7 +48,7 @@ func endRelayForFence(ctx context.Context, tx postgres.Tx, s *postgres.Server, s
 		return err
 	}
 	if !idle {
-		return topology.Faultf(topology.Transient, "lock_held", "%s: cannot begin the recovery of %s yet, because Healer is still applying changes from %[2]s that it has relayed through another node", s.Name(), m.Provider)
+		return topology.Faultf(topology.Transient, "lock_held", "%s: cannot begin the recovery of %s yet, because Healer is still relaying changes of %[2]s to this node: try again when that has ended", s.Name(), m.Provider)
 	}
 	to, err := topology.ParseLSN(progress)
 	if err != nil || to <= m.From {

@@ -25,7 +25,7 @@ func (e *Engine) sameSets(ctx context.Context, source, target, lost string) erro
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "sets_differ", Node: source,
 				Hint: "subscribe all nodes to the same replication sets; " + target + " needs a rebuild",
-				Err:  fmt.Errorf("%s receives replication set %q from %s, but %s does not", target, set, lost, source),
+				Err:  fmt.Errorf("cannot replay the changes of %s to %s from this node: it does not subscribe to replication set %q, which %[2]s needs", lost, target, set),
 			}
 		}
 	}

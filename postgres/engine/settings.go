@@ -115,7 +115,7 @@ func (e *Engine) MayJoin(ctx context.Context, node string, l Link, tables []topo
 	fault := &topology.Fault{Class: topology.Permanent, Code: "subscription_owner", Node: node}
 	if !r.Owner {
 		fault.Hint = "create it as on the other nodes: CREATE ROLE " + postgres.Ident(l.Owner) + " LOGIN ..."
-		fault.Err = fmt.Errorf("subscription %q belongs to role %q, which does not exist", l.Name, l.Owner)
+		fault.Err = fmt.Errorf("cannot create subscription %q: its intended owner, role %q, does not exist", l.Name, l.Owner)
 		return fault
 	}
 	if missing := r.missing(s.Database(), l); len(missing) > 0 {

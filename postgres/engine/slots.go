@@ -183,7 +183,7 @@ func ignoreExists(err error) error {
 func notOurs(node, name, verb string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "not_ours", Node: node,
-		Err: fmt.Errorf("refusing to %s replication slot %q: it is not one of Healer's", verb, name),
+		Err: fmt.Errorf("refusing to %s replication slot %q: it is not a slot that Healer manages, so use the tool that created it", verb, name),
 	}
 }
 

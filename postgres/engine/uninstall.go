@@ -93,7 +93,7 @@ func (e *Engine) DropPublication(ctx context.Context, node, name string) error {
 		return err
 	}
 	if !slices.Contains([]string{pubAll, pubInserts}, name) {
-		return topology.Faultf(topology.Permanent, "not_ours", "%s: publication %q is not Healer's", node, name)
+		return topology.Faultf(topology.Permanent, "not_ours", "%s: refusing to drop publication %q, because Healer did not create it", node, name)
 	}
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
 		return postgres.DDL(ctx, tx, "DROP PUBLICATION IF EXISTS "+postgres.Ident(name))

@@ -162,11 +162,11 @@ func (s *probing) identify(ctx context.Context) (id topology.Identity, pid uint3
 		return id, 0, err
 	}
 	if len(row) != 4 {
-		return id, 0, fmt.Errorf("the query for the server's identity returned %d columns, expected 4", len(row))
+		return id, 0, fmt.Errorf("the health check's query of pg_control_system() returned %d columns instead of 4: check that the dsn points to a PostgreSQL server", len(row))
 	}
 	text := string(bytes.Join(row, []byte(" ")))
 	if _, err := fmt.Sscan(text, &id.SystemID, &id.Timeline, &id.StartedAt, &pid); err != nil {
-		return id, 0, fmt.Errorf("the server's identity %q cannot be read: %w", text, err)
+		return id, 0, fmt.Errorf("the health check cannot parse %q as the server's system identifier, timeline, start time and backend PID: %w", text, err)
 	}
 	return id, pid, nil
 }

@@ -252,7 +252,7 @@ func (s *Source) Config(ctx context.Context, o Options) *pgconn.Config {
 
 // ErrOtherRole says that a server answers which is not what target_session_attrs asks for, such as a
 // standby in place of a primary.
-var ErrOtherRole = errors.New("the server does not match target_session_attrs")
+var ErrOtherRole = errors.New("the server is not of the kind that target_session_attrs in the connection string asks for")
 
 // otherRole marks the error of a server that is not to be used. One that is only not preferred is used
 // if there is no other.

@@ -51,7 +51,7 @@ func (Dialect) Reading() string {
 func read(answer []byte) (reading, map[uint16]string, error) {
 	var r reading
 	if err := json.Unmarshal(answer, &r); err != nil {
-		return r, nil, fmt.Errorf("cannot read Spock's information about the node: %w", err)
+		return r, nil, fmt.Errorf("cannot parse the result of Healer's query of the spock catalog tables (check that this Spock version is supported): %w", err)
 	}
 	names := map[uint16]string{}
 	for _, o := range r.Origins {
@@ -74,8 +74,8 @@ func ambiguous(r reading, o id, other string) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "origin_ambiguous", Node: r.Node,
-		Err:  fmt.Errorf("origin ID %d in this node's commits is ambiguous: it stands both for replication origin %q and for %q", o.ID, o.Name, other),
-		Hint: "drop the replication origin with that ID, or rename the node: its ID is a hash of its name",
+		Err:  fmt.Errorf("cannot tell which node wrote a transaction, because origin ID %d stands both for replication origin %q and for %q", o.ID, o.Name, other),
+		Hint: "drop the replication origin with that ID, or rename the Spock node, whose ID is a hash of its name",
 	}
 }
 

@@ -220,7 +220,7 @@ func dropOrigin(ctx context.Context, s *postgres.Server, name string) error {
 func (p *pair) copy(ctx context.Context, t Table, moved func(int64)) (int64, error) {
 	tables, err := schema.Read(ctx, p.from, []topology.TableName{t.TableName})
 	if err == nil && tables[0] == nil {
-		err = errors.New("the table does not exist")
+		err = errors.New("the table to be copied does not exist on this source node: it may have been dropped or renamed meanwhile")
 	}
 	if err != nil {
 		return 0, postgres.Wrap(p.name[0], err)

@@ -235,7 +235,8 @@ func (r *filling) makeRecoverySlots(ctx context.Context, pairs []engine.Pair) er
 		return err
 	}
 	if slices.ContainsFunc(r.seen.Nodes, func(n topology.NodeState) bool { return len(n.Fences) > 0 }) {
-		return errors.New("cannot finish creating the recovery slots, because Healer has meanwhile disabled the subscriptions to one of the nodes: healer status shows which node is fenced off") // the wait for replication has skipped it
+		return errors.New("cannot finish creating Healer's replication slots, because a node has failed meanwhile and the subscriptions to it are disabled: " +
+			"see healer status, and run the command again when that node has rejoined") // the wait for replication has skipped it
 	}
 	for _, p := range pairs {
 		if _, err := r.Engine.Flush(ctx, p.To); err != nil {

@@ -38,7 +38,7 @@ func (r *run) replan(ctx context.Context) error {
 	t := r.Trigger
 	unforced := t.Kind == planner.Readmit && !t.Asked.Force
 	if (unforced || r.Fill.Unattended) && r.keptOut(r.Observation) && !r.keptOut(r.seen) {
-		return &topology.Fault{Class: topology.Conflict, Code: "not_parted", Node: r.node, Err: errors.New("the node has rejoined in the meantime")}
+		return &topology.Fault{Class: topology.Conflict, Code: "not_parted", Node: r.node, Err: errors.New("there is nothing left to do: the node has rejoined the cluster in the meantime")}
 	}
 	if unforced {
 		// If nothing seems wrong any more, that proves nothing: the node's WAL may simply have grown past the LSN that the

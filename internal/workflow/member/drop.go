@@ -61,7 +61,7 @@ func (r *dropping) removeAll(ctx context.Context, s planner.Step) error {
 			continue
 		}
 		if err := r.remove(ctx, on, o); err != nil {
-			return fmt.Errorf("%s %s on %s: %w", o.Kind, o.Name, o.Node, err)
+			return fmt.Errorf("cannot drop %s %s on %s: %w", o.Kind, o.Name, o.Node, err)
 		}
 	}
 	return nil

@@ -37,8 +37,8 @@ func (r *run) readPublished(ctx context.Context) error {
 	r.tables, r.journaled = withoutJournal(tables)
 	if err == nil && len(r.tables) == 0 {
 		err = &topology.Fault{
-			Code: "nothing_published", Node: r.source, Hint: "see pg_publication_tables",
-			Err: fmt.Errorf("publications %v contain no tables", r.to[r.source].Publications),
+			Code: "nothing_published", Node: r.source, Hint: "on " + r.source + ": ALTER PUBLICATION ... ADD TABLE ..., then run the command again",
+			Err: fmt.Errorf("there is nothing to replicate to %s: publications %q on this node contain no tables", r.node, r.to[r.source].Publications),
 		}
 	}
 	return err
@@ -94,7 +94,7 @@ func (r *run) link(ctx context.Context, from, to string) (engine.Link, error) {
 	if len(out.Publications) == 0 {
 		return out, &topology.Fault{
 			Code: "no_subscription", Node: to, Hint: "first create the subscriptions between the other nodes",
-			Err: fmt.Errorf("cannot tell which publications %s should subscribe to on %s: no existing subscription names any", to, from),
+			Err: fmt.Errorf("cannot tell which publications %s should subscribe to on %s: Healer takes their names from the existing subscriptions, and has found none", to, from),
 		}
 	}
 	return out, nil
@@ -183,7 +183,7 @@ func (r *filling) withoutRows(ctx context.Context, tables []topology.TableName) 
 			return err
 		}
 		if some {
-			return &topology.Fault{Code: "not_empty", Node: r.node, Hint: hint, Err: fmt.Errorf("table %s is not empty", t)}
+			return &topology.Fault{Code: "not_empty", Node: r.node, Hint: hint, Err: fmt.Errorf("cannot copy the data from %s, because table %s is not empty", r.source, t)}
 		}
 	}
 	return nil

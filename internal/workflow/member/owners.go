@@ -26,7 +26,7 @@ func (r *filling) missingRoles(ctx context.Context) error {
 	}
 	return &topology.Fault{
 		Code: "schema_unmade", Node: r.node, Hint: "create them as they are on " + r.source + "; pg_dumpall --roles-only prints the SQL",
-		Err: fmt.Errorf("these roles do not exist: %s", strings.Join(missing, ", ")),
+		Err: fmt.Errorf("cannot copy the schema from %s, because these roles do not exist: %s", r.source, strings.Join(missing, ", ")),
 	}
 }
 

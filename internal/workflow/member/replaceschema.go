@@ -114,7 +114,7 @@ func (r *replacing) replacement(ctx context.Context, d dump) ([]part, error) {
 		}
 	}
 	drop := part{sql: fmt.Sprintf(dropAllSQL, db.QuoteLiteral(string(db.TextArray(schemas)))), fault: func(err error) error {
-		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: errors.New("cannot drop the node's existing schema objects: " + serverMessage(err))}
+		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: errors.New("cannot drop the node's tables and other objects to replace them with those of " + r.source + ": " + serverMessage(err))}
 	}}
 	if r.undo == nil {
 		return append([]part{drop}, parts...), nil
@@ -161,5 +161,5 @@ func (r *replacing) schemaUnchanged(ctx context.Context) error {
 	if err != nil || now == r.loaded {
 		return err
 	}
-	return topology.Faultf(topology.Conflict, "schema_changed", "the schema of %s has changed while %s was being rebuilt", r.source, r.node)
+	return topology.Faultf(topology.Conflict, "schema_changed", "the rebuild of %[2]s must be repeated, because the schema of its source, %[1]s, changed after it was dumped", r.source, r.node)
 }

@@ -123,7 +123,7 @@ func (r *filling) settingPart(s setting, database string, become bool) part {
 		if !postgres.Is(err, "42501") { // insufficient_privilege
 			hint = "make the setting valid on " + r.node + ", or reset it on " + r.source
 		}
-		return &topology.Fault{Code: "setting_refused", Node: r.node, Hint: hint, Err: fmt.Errorf("cannot apply the setting %s: %s", s, serverMessage(err))}
+		return &topology.Fault{Code: "setting_refused", Node: r.node, Hint: hint, Err: fmt.Errorf("cannot copy the setting %s from %s: %s", s, r.source, serverMessage(err))}
 	}}
 }
 

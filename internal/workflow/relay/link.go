@@ -258,7 +258,8 @@ func (l *relayed) follow(ctx context.Context) error {
 	if back, _ := via.From(l.Target); err != nil || back.Worker != topology.WorkerNone { // it only lags
 		return err
 	}
-	return topology.Faultf(topology.Transient, string(planner.NoRelay), "link %s -> %s has stopped, and must be repaired before Healer can relay changes to %[1]s through %[2]s", l.Target, l.Source)
+	return topology.Faultf(topology.Transient, string(planner.NoRelay), "cannot relay the changes of %s to %s through %s, because the subscription of %[3]s to %[2]s has stopped: "+
+		"repair that first (healer status shows the cause)", l.Provider, l.Target, l.Source)
 }
 
 func (l *relayed) replay(ctx context.Context, to topology.LSN) (report apply.Report, touched *keyset.Touched, err error) {

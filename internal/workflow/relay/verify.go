@@ -67,7 +67,7 @@ func (r *Round) await(ctx context.Context, skip func(*relayed) bool) error {
 		return l != nil && skip(l)
 	}))
 	if err != nil && !linkheal.Undecided(err) {
-		return topology.Faultf(topology.Transient, executor.CodeDeadline, "relaying changes through a third node needs the other replication links to catch up, and one of them has not: %v", err)
+		return topology.Faultf(topology.Transient, executor.CodeDeadline, "cannot relay changes through a third node yet, because another subscription has not caught up: %v", err)
 	}
 	return err
 }
@@ -237,6 +237,6 @@ func (l *relayed) prove(ctx context.Context) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: l.Target,
 		Hint: "start " + l.Source + ", whose WAL has the transaction; or reconcile the rows: healer node readmit " + l.Target + " --force --dry-run",
-		Err:  fmt.Errorf("relaying changes to %s through a third node was interrupted: cannot tell whether the transaction at LSN %s from %s was committed on %[1]s", l.Target, session.Progress(), l.Provider),
+		Err:  fmt.Errorf("Healer was interrupted while relaying the changes of %s to this node, and cannot tell whether the transaction at LSN %s was committed here", l.Provider, session.Progress()),
 	}
 }

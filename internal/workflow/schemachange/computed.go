@@ -91,7 +91,7 @@ func (r *Run) prepareMark(ctx context.Context, conn *pgconn.PgConn, node string,
 	switch {
 	case c.filled() && !sameKey && db.IsTrue(got[0][2]):
 		return m, &topology.Fault{
-			Code: CodeRefused, Node: node, Err: fmt.Errorf("%s: the column's values cannot be copied, because the table has no usable key", c),
+			Code: CodeRefused, Node: node, Err: fmt.Errorf("%s: cannot copy the column's values from %s, because the table has no primary or unique key by which to match the rows of both nodes", c, r.Work.Origin),
 			Hint: "make the change on " + node + " by hand, and copy the rows from " + r.Work.Origin + ": healer schema diff shows the statements",
 		}
 	case c.filled() && !sameKey, len(tab.Keys) == 0, c.Op == ddl.Alter && column.GeneratedAlways: // a GENERATED ALWAYS column cannot have had a USING

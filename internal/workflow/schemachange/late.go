@@ -304,7 +304,8 @@ func (r *Run) lost(node string, marks []mark.Schema) *topology.Fault {
 	}
 	return &topology.Fault{
 		Code: CodeUnconverted, Node: node, Hint: r.dismissHint(node, marks[0]),
-		Err: fmt.Errorf("%s wrote %s of %s before a migration from %s had reached it, and Healer could not convert those rows to the new table definition; it has saved them as they were written (listed with the reason %s)",
+		Err: fmt.Errorf("%s wrote %s of %s before a migration from %s had reached it, and Healer could not convert those rows to the new table definition; "+
+			"to see them as they were written, use healer repairs list and healer repairs show (reason %s)",
 			node, rows, first.Table, marks[0].Author, reasonOldShape),
 	}
 }

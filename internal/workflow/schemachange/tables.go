@@ -101,7 +101,7 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 
 // stillDiffer quotes the first error of the copy. If a node has raised that, it names the node, so that no other is rebuilt.
 func stillDiffer(tables string, report rowsync.Report) error {
-	f := &topology.Fault{Class: topology.Transient, Code: topology.FindingUnreceived, Hint: "healer link refresh --dry-run shows them"}
+	f := &topology.Fault{Class: topology.Transient, Code: topology.FindingUnreceived, Hint: "healer link refresh --dry-run shows the rows"}
 	table := slices.IndexFunc(report.Tables, func(t rowsync.Table) bool { return t.Problem != "" })
 	row := slices.IndexFunc(report.Differences, func(d rowsync.Difference) bool { return d.Problem != "" })
 	switch {
@@ -112,7 +112,7 @@ func stillDiffer(tables string, report rowsync.Report) error {
 		d := report.Differences[row]
 		tables, f.Node = d.Table+": "+d.Problem, d.ProblemOn
 	}
-	f.Err = fmt.Errorf("rows of the new tables still differ: %s", tables)
+	f.Err = fmt.Errorf("Healer has copied newly replicated tables between the nodes, but rows of the new tables still differ: %s", tables)
 	return f
 }
 
@@ -140,7 +140,7 @@ func (r *Run) publish(ctx context.Context, nodes []topology.NodeState, tables []
 			sub, reads := to.From(from.Name)
 			_, unknown := to.UnknownTo(from.Name)
 			if unknown || reads && !sub.Enabled {
-				return topology.Faultf(topology.Conflict, topology.FindingLinkDisabled, "the subscription of %s to %s cannot be refreshed now, because it is disabled or has not been identified yet", to.Name, from.Name)
+				return topology.Faultf(topology.Conflict, topology.FindingLinkDisabled, "cannot add new tables to the subscription of %s to %s: it is disabled, or Healer cannot tell yet which subscription reads from %[2]s (see healer status)", to.Name, from.Name)
 			}
 			if !reads {
 				continue

@@ -50,8 +50,8 @@ func (r *Run) runChecked(ctx context.Context, conn *pgconn.PgConn, node string, 
 func untrusted(node string, code owner.Code) error {
 	return &topology.Fault{
 		Code: CodeUntrusted, Node: node,
-		Err:  fmt.Errorf("the schema change is refused, because it could give Healer's privileges to role %s: table %s uses %s, which that role controls and which runs with the privileges of whoever reads or writes the table", code.Role, code.Table, code.What),
-		Hint: fmt.Sprintf("if you trust that role with them, add %q to schema.trust; or make the change by hand: healer schema diff shows the statements", code.Role),
+		Err:  fmt.Errorf("the schema change is refused, because it could give Healer's privileges to role %s: table %s uses %s, which that role can change and Healer would execute", code.Role, code.Table, code.What),
+		Hint: fmt.Sprintf("if you trust the role, add %q to schema.trust in the configuration file; or make the change by hand: healer schema diff shows the statements", code.Role),
 	}
 }
 
@@ -68,7 +68,7 @@ func (r *Run) tryIndexOnEmptyCopy(ctx context.Context, node string, c ddl.Change
 			create, qualified, table, rest := m[1], m[2], m[3], m[4]
 			trial.SQL = append(trial.SQL, "CREATE TEMPORARY TABLE "+table+" (LIKE "+qualified+") ON COMMIT DROP", create+" ON pg_temp."+table+rest)
 		} else if !strings.HasPrefix(sql, "DROP INDEX ") {
-			return topology.Faultf(topology.Permanent, CodeRefused, "cannot build the index: Healer first checks index statements for untrusted code on an empty copy of the table, and cannot check a statement of this form: %s", sql)
+			return topology.Faultf(topology.Permanent, CodeRefused, "%s: cannot check whether this index statement would run an untrusted role's code, so run it by hand: %s", node, sql)
 		}
 	}
 	if len(trial.SQL) == 0 {

@@ -77,7 +77,7 @@ func (r *Run) openGap(ctx context.Context) error {
 			}
 		}
 		if len(positions) > 1 {
-			return topology.Faultf(topology.Conflict, "gap_open", "a migration has computed new values for a column, but Healer cannot copy them to the other nodes until all nodes have applied the last transactions of %s (some have applied more than others)", absent)
+			return topology.Faultf(topology.Conflict, "gap_open", "cannot copy the column values that a migration computed until all nodes have applied the last transactions of %s: wait for the recovery of %[1]s to finish", absent)
 		}
 	}
 	return nil

@@ -130,7 +130,7 @@ func (r *Nodes) Observed(node string) (topology.NodeState, error) {
 	if !ok || !n.Reachable {
 		return n, &topology.Fault{
 			Class: topology.Transient, Code: "not_observed", Node: node,
-			Err: errors.New("the node could not be queried when Healer last read the state of the cluster"),
+			Err: errors.New("the node did not answer Healer's last status query: check that its server is running and reachable"),
 		}
 	}
 	return n, nil

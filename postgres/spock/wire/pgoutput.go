@@ -109,7 +109,7 @@ func (t *Translator) Translate(b []byte, emit func([]byte) error) error {
 // origin keeps the origin message until the transaction's first change.
 func (t *Translator) origin(m Message) error {
 	if len(t.held) != 1 {
-		return errors.New("an Origin message does not directly follow a Begin message")
+		return errors.New("invalid replication stream from spock_output: an Origin message does not directly follow a Begin message")
 	}
 	if m.Node == t.source.Self {
 		return nil
@@ -141,7 +141,7 @@ func (t *Translator) startup(m Message) error {
 	switch encoding := m.Params["database_encoding"]; encoding {
 	case "UTF8", "SQL_ASCII":
 	default:
-		return fmt.Errorf("the database's encoding is %q: spock_output sends values in that encoding, and Healer can replay only UTF8", encoding)
+		return fmt.Errorf("cannot replay Spock changes from a database with encoding %q: Healer supports only UTF8 and SQL_ASCII with Spock", encoding)
 	}
 	return nil
 }
@@ -206,7 +206,7 @@ func (t *Translator) relation(d *described) []byte {
 func (t *Translator) change(m Message, emit func([]byte) error) error {
 	d, ok := t.tables[m.Rel]
 	if !ok {
-		return fmt.Errorf("a change to table %d came without a Relation message that describes it", m.Rel)
+		return fmt.Errorf("invalid replication stream from spock_output: a change to the table with OID %d came without a Relation message that describes it", m.Rel)
 	}
 	for _, row := range []Row{m.Old, m.New} {
 		if err := d.fits(row); err != nil {
@@ -243,10 +243,10 @@ func (d *described) fits(row Row) error {
 		return nil
 	}
 	if len(row) != len(d.Columns) {
-		return fmt.Errorf("a row of table %s has %d columns, but the table has %d", d.Name, len(row), len(d.Columns))
+		return fmt.Errorf("invalid replication stream from spock_output: a row of table %s has %d columns, but its Relation message announced %d", d.Name, len(row), len(d.Columns))
 	}
 	if i := slices.IndexFunc(row, func(v Value) bool { return v.Format == InBinary || v.Format == InMemory }); i >= 0 {
-		return fmt.Errorf("column %q of table %s was sent in format %q, although text was requested", d.Columns[i].Name, d.Name, byte(row[i].Format))
+		return fmt.Errorf("invalid replication stream from spock_output: column %q of table %s was sent in binary format %q, although Healer asked for text", d.Columns[i].Name, d.Name, byte(row[i].Format))
 	}
 	return nil
 }
