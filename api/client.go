@@ -100,7 +100,7 @@ func fetch(ctx context.Context, client *http.Client, addr, path string, codes []
 		return refusal(addr, res.Status, body)
 	}
 	if len(body) > maxPage {
-		return fmt.Errorf("the response from %s is larger than the limit of %d bytes", addr, maxPage)
+		return fmt.Errorf("the response from %s is larger than the limit of %d bytes: is it the API of a healer agent?", addr, maxPage)
 	}
 	if err := json.Unmarshal(body, out); err != nil || !is() {
 		return fmt.Errorf("%s gave an unexpected response to %s: is it the API of a healer agent?", addr, path)

@@ -166,7 +166,7 @@ func parseBytes(s string) (uint64, error) {
 	if size := n * float64(int64(1)<<shift); known && err == nil && size >= 0 && size < 1<<63 {
 		return uint64(size), nil
 	}
-	return 0, fmt.Errorf("%q is not a size", s)
+	return 0, fmt.Errorf("%q is not a size: write bytes, or a number with kB, MB, GB or TB", s)
 }
 
 func collectPrimary(s Status, set func(string, float64, ...string)) {

@@ -138,7 +138,8 @@ func (e Entry) compare(o Entry) int {
 // validate returns what makes the entry unusable.
 func (e Entry) validate() error {
 	if !regexp.MustCompile(`^[a-z][a-z_.]{0,31}$`).MatchString(string(e.Kind)) {
-		return fmt.Errorf("kind %q is not a valid type of command: it must begin with a letter and have at most 32 of the characters [a-z_.]", e.Kind)
+		return fmt.Errorf("%q is not a valid kind of operator command: "+
+			"it must begin with a letter and have at most 32 characters from a-z, _ and the dot", e.Kind)
 	}
 	for _, f := range []struct {
 		field, text string

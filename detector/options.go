@@ -174,23 +174,23 @@ func (t Timing) withDefaults() Timing {
 // validate returns the first thing that makes the options unusable.
 func (o Options) validate() error {
 	if o.Gossip == nil || o.Log == nil {
-		return fmt.Errorf("detector: the options Gossip and Log must both be set")
+		return fmt.Errorf("bug in the calling Go program: detector.Options needs both Gossip and Log")
 	}
 	voters := slices.Concat(o.Members, o.Rules.Witnesses)
 	if !slices.Contains(voters, o.Self) {
-		return fmt.Errorf("detector: this agent's name %q is not one of the members %v", o.Self, voters)
+		return fmt.Errorf("detector: this agent's name %q is not one of the cluster's nodes and witnesses %v", o.Self, voters)
 	}
 	for i, m := range voters {
 		if slices.Contains(voters[:i], m) {
-			return fmt.Errorf("detector: member %q is named twice", m)
+			return fmt.Errorf("detector: %q is named twice among the cluster's nodes and witnesses: give each its own name", m)
 		}
 		if i < len(o.Members) && o.Probers[m] == nil {
-			return fmt.Errorf("detector: the option Probers has no entry for member %q, so its server cannot be checked", m)
+			return fmt.Errorf("bug in the calling Go program: detector.Options.Probers has no entry for node %q, so its server cannot be checked", m)
 		}
 	}
 	r, t := o.Rules.withDefaults(), o.Timing.withDefaults()
 	if r.Quorum != QuorumMajority && r.Quorum != QuorumHalf {
-		return fmt.Errorf("detector: quorum %q is neither %q nor %q", r.Quorum, QuorumMajority, QuorumHalf)
+		return fmt.Errorf("detector: %q is not a valid quorum for declaring a node failed: use %q or %q", r.Quorum, QuorumMajority, QuorumHalf)
 	}
 	// A probe that times out refreshes its evidence only after the timeout;
 	// were the evidence to expire sooner, a slow server would have none.

@@ -79,10 +79,10 @@ func digest(words []string) []byte {
 func New(f Fact, agent string, at time.Time, data any) (Event, error) {
 	sev, ok := f.Kind.Severity()
 	if !ok {
-		return Event{}, fmt.Errorf("event kind %q is unknown", f.Kind)
+		return Event{}, fmt.Errorf("bug in the calling Go program: cannot create an event of the unknown kind %q", f.Kind)
 	}
 	if f.Cluster == "" {
-		return Event{}, fmt.Errorf("event %s has no cluster", f.Kind)
+		return Event{}, fmt.Errorf("bug in the calling Go program: cannot create event %s without a cluster name", f.Kind)
 	}
 	e := Event{
 		SpecVersion: "1.0", ID: f.ID(), Source: "/healer/" + f.Cluster + "/" + agent,
@@ -100,7 +100,7 @@ func New(f Fact, agent string, at time.Time, data any) (Event, error) {
 	if b, err := e.Encode(); err != nil {
 		return Event{}, err
 	} else if len(b) > MaxBytes {
-		return Event{}, fmt.Errorf("event %s is %d bytes: at most %d are allowed", f.Kind, len(b), MaxBytes)
+		return Event{}, fmt.Errorf("event %s is too large (%d bytes, limit %d), so it will be missing from `healer events tail` and hooks", f.Kind, len(b), MaxBytes)
 	}
 	return e, nil
 }
@@ -115,16 +115,16 @@ func (e Event) Encode() ([]byte, error) { return json.Marshal(e) }
 func Decode(b []byte) (Event, error) {
 	var e Event
 	if err := json.Unmarshal(b, &e); err != nil {
-		return Event{}, fmt.Errorf("event is not JSON: %w", err)
+		return Event{}, fmt.Errorf("the message is not a Healer event: its JSON cannot be decoded: %w", err)
 	}
 	if e.SpecVersion != "1.0" {
-		return Event{}, fmt.Errorf("event has specversion %q: want 1.0", e.SpecVersion)
+		return Event{}, fmt.Errorf("the message is not a Healer event: its CloudEvents specversion is %q instead of 1.0", e.SpecVersion)
 	}
 	if e.ID == "" || e.Cluster == "" {
-		return Event{}, errors.New("the message is not an event of Healer's: it must have both an id and a cluster name")
+		return Event{}, errors.New("the message is not a Healer event: it lacks an id or a cluster name")
 	}
 	if _, ok := e.Kind().Severity(); !ok {
-		return Event{}, fmt.Errorf("event type %q is unknown", e.Type)
+		return Event{}, fmt.Errorf("event type %q is unknown to this version of Healer: it may come from a newer agent", e.Type)
 	}
 	return e, nil
 }

@@ -64,7 +64,8 @@ func entryEvent(cluster string, e Entry) (events.Event, error) {
 		case e.Plan != nil:
 			e.Plan = nil
 		default:
-			return events.Event{}, fmt.Errorf("progress record %d of run %s is too large to publish as an event (%d bytes)", e.Seq, e.Run, len(b))
+			return events.Event{}, fmt.Errorf("an entry in the history of recovery %s is too large (%d bytes) to send to the other agents, "+
+				"so only the agent of %s has it; the recovery itself is not affected", e.Recovery, len(b), e.Agent)
 		}
 	}
 }
@@ -73,10 +74,10 @@ func entryEvent(cluster string, e Entry) (events.Event, error) {
 func EntryFrom(e events.Event) (Entry, error) {
 	var entry Entry
 	if e.Kind() != events.JournalEntry {
-		return entry, fmt.Errorf("event %s is not a journal entry", e.Kind())
+		return entry, fmt.Errorf("bug in the calling Go program: executor.EntryFrom needs an event of kind %s, not %s", events.JournalEntry, e.Kind())
 	}
 	if err := json.Unmarshal(e.Data, &entry); err != nil {
-		return entry, fmt.Errorf("cannot decode the data of event %s: %w", e.ID, err)
+		return entry, fmt.Errorf("cannot read an entry of a recovery's history from event %s: %w", e.ID, err)
 	}
 	return entry, nil
 }

@@ -128,7 +128,7 @@ type Executor struct {
 // the middle of a recovery.
 func New(cfg Config) (*Executor, error) {
 	if cfg.Agent == "" || cfg.Replanner == nil || cfg.Publisher == nil {
-		return nil, errors.New("executor: the options Agent, Replanner and Publisher must be set")
+		return nil, errors.New("bug in the calling Go program: executor.New needs Config.Agent, Config.Replanner and Config.Publisher")
 	}
 	deadlines := DefaultDeadlines()
 	for k := range deadlines {

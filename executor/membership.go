@@ -15,7 +15,7 @@ const FigureSuperseded = "rows_superseded"
 // tables, so they have no deadlines except those in cfg. No Replanner is needed.
 func NewOnce(cfg Config) (*Executor, error) {
 	if cfg.Agent == "" || cfg.Publisher == nil {
-		return nil, errors.New("executor: the options Agent and Publisher must be set")
+		return nil, errors.New("bug in the calling Go program: executor.NewOnce needs Config.Agent and Config.Publisher")
 	}
 	return &Executor{cfg: cfg.complete(), oneTry: true}, nil
 }

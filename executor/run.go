@@ -213,10 +213,14 @@ func (r *run) observe(ctx context.Context, p planner.Plan) (StepState, Result, e
 		return "", Result{}, f
 	}
 	if next.ID != p.ID {
-		return "", Result{}, topology.Faultf(topology.Permanent, CodeWrongPlan, "the recovery was stopped because its plan no longer applies: checking the nodes again gave plan %s instead of %s", next.ID, p.ID)
+		return "", Result{}, topology.Faultf(topology.Permanent, CodeWrongPlan,
+			"internal error: recovery %s from the failure of %s was stopped, because a second check of the nodes gave a different recovery, %s; "+
+				"report a bug, with the output of `healer recovery show last`", p.ID, p.Node, next.ID)
 	}
 	if !next.Fenced && !newFences(p, next) {
-		return "", Result{}, topology.Faultf(topology.Transient, CodeNotFenced, "the recovery cannot continue yet: Healer disabled the subscriptions to the failed node, but one of them is no longer disabled")
+		return "", Result{}, topology.Faultf(topology.Transient, CodeNotFenced,
+			"the recovery cannot continue yet: Healer disabled the subscriptions to the failed node %s, "+
+				"but one is enabled again or its apply worker has not exited; leave them disabled", p.Node)
 	}
 	r.mu.Lock()
 	r.next = &next
@@ -262,7 +266,8 @@ func (r *run) adoptNewPlan() {
 		if r.rounds >= maxRounds {
 			o.State = StepFailed
 			o.Err = topology.Faultf(topology.Transient, CodeNotFenced,
-				"could not stop all replication from the failed node: in each of %d attempts, Healer found yet another subscription to it that had to be disabled", r.rounds)
+				"could not stop all replication from the failed node %s: after each of %d attempts, another subscription to it was enabled; "+
+					"stop whatever creates or enables these subscriptions", next.Node, r.rounds)
 			r.out[s.ID] = o
 		}
 	}

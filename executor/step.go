@@ -61,7 +61,7 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	}
 	done, evidence, err := h.Check(ctx, p, s)
 	if err != nil {
-		return "", Result{}, fmt.Errorf("cannot check whether the step is already done: %w", err)
+		return "", Result{}, fmt.Errorf("step %s was not started, because Healer cannot check whether it is already done: %w", s.Kind, err)
 	}
 	if done {
 		return StepAlready, Result{Evidence: evidence}, nil
@@ -86,11 +86,12 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	done, evidence, err = h.Check(ctx, p, s)
 	switch {
 	case err != nil:
-		return "", res, fmt.Errorf("cannot check the result of the step: %w", err)
+		return "", res, fmt.Errorf("step %s ran, but Healer cannot check whether it took effect: %w", s.Kind, err)
 	case !done:
 		return "", res, &topology.Fault{
 			Class: topology.Transient, Code: CodeNotDone, Node: s.Node,
-			Err: fmt.Errorf("step %s reported no error, but a check afterwards shows that it did not take effect: %s", s.Kind, evidence),
+			Hint: "check whether something else changes the node's replication slots or subscriptions",
+			Err:  fmt.Errorf("step %s reported no error, but a check afterwards shows that it did not take effect: %s", s.Kind, evidence),
 		}
 	}
 	return StepDone, res, nil

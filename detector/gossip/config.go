@@ -115,7 +115,7 @@ func (c Config) validate() error {
 		return errors.New("gossip: no log")
 	}
 	if c.Cluster == "" || len(c.Cluster) > memberlist.LabelMaxSize-len(labelPrefix) {
-		return fmt.Errorf("gossip: the cluster's name %q is empty or too long", c.Cluster)
+		return fmt.Errorf("gossip: the cluster's name %q is empty or too long: use 1 to %d bytes", c.Cluster, memberlist.LabelMaxSize-len(labelPrefix))
 	}
 	if _, ok := c.member(c.Self); !ok {
 		return fmt.Errorf("gossip: this agent's name %q is not one of the cluster's configured members", c.Self)
@@ -166,7 +166,7 @@ func resolve(ctx context.Context, addr string) (netip.AddrPort, error) {
 	}
 	port, err := strconv.ParseUint(service, 10, 16)
 	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("gossip address %q: the port is not a number", addr)
+		return netip.AddrPort{}, fmt.Errorf("gossip address %q: the port is not a number from 0 to 65535", addr)
 	}
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return netip.AddrPortFrom(ip.Unmap(), uint16(port)), nil

@@ -97,7 +97,8 @@ func (d delegate) NotifyAlive(peer *memberlist.Node) error {
 	from := &net.UDPAddr{IP: peer.Addr, Port: int(peer.Port)}
 	if _, ok := d.g.cfg.member(peer.Name); !ok {
 		d.g.refused.add(NotAMember, from, strconv.Quote(peer.Name))
-		return fmt.Errorf("%q is not a configured member of cluster %q", peer.Name, d.g.cfg.Cluster)
+		return fmt.Errorf("refused an agent that calls itself %q: this agent's configuration file lists no such node or witness in cluster %q",
+			peer.Name, d.g.cfg.Cluster)
 	}
 	holder, err := d.g.roster.claim(peer.Name, claimant)
 	if err != nil {

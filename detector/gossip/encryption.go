@@ -125,7 +125,8 @@ func (d *dialed) Read(b []byte) (int, error) {
 		var why Reason
 		d.in, why, d.err = d.keys.stream(d.Conn, d.label)
 		if why != "" {
-			d.err = fmt.Errorf("this agent rejected the other agent's gossip response: %s", why)
+			d.err = fmt.Errorf("this agent rejected the response of the agent at %s (%s): "+
+				"check that both have the same cluster name and the same gossip keys", d.RemoteAddr(), why)
 		}
 	})
 	if d.err != nil {

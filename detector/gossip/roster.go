@@ -95,7 +95,7 @@ func (r *roster) claim(name string, c Instance) (current Instance, err error) {
 		}
 		return Instance{}, nil
 	default:
-		return s.Instance, fmt.Errorf("the name %q is already used by the agent at %s", name, s.Addr)
+		return s.Instance, fmt.Errorf("the name %q is already used by the agent at %s: run only one agent per node", name, s.Addr)
 	}
 }
 

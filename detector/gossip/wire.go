@@ -79,9 +79,10 @@ func decode(b []byte, limit int) (message, error) {
 	case len(b) == 0:
 		return m, fmt.Errorf("gossip message is empty")
 	case len(b) > limit:
-		return m, fmt.Errorf("gossip message has %d bytes: at most %d are allowed", len(b), limit)
+		return m, fmt.Errorf("ignored a message from another agent: it has %d bytes, and at most %d are allowed", len(b), limit)
 	case b[0] != wireVersion:
-		return m, fmt.Errorf("gossip message has version %d: this agent supports %d", b[0], wireVersion)
+		return m, fmt.Errorf("ignored a message from another agent: it uses protocol version %d, and this agent uses %d; "+
+			"run the same version of Healer on all nodes", b[0], wireVersion)
 	}
 	if err := json.Unmarshal(b[1:], &m); err != nil {
 		return m, fmt.Errorf("decode gossip: %w", err)

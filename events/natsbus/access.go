@@ -113,7 +113,8 @@ func nkeyOf(path string) (nkeys.KeyPair, error) {
 	}
 	key, err := nkeys.ParseDecoratedUserNKey(text)
 	if err != nil {
-		return nil, fmt.Errorf("%s does not contain a NATS user's NKey seed", path) // the cause may show it
+		return nil, fmt.Errorf("%s does not contain a NATS user's NKey seed (the private key, which begins with SU): "+
+			"correct nats.nkey_file or nats.creds_file", path) // the cause may show it
 	}
 	return key, nil
 }

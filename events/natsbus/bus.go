@@ -87,7 +87,8 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		o.Name = "healer-" + o.Agent
 	}
 	if o.Dir == "" || o.Replicas < 1 {
-		return nil, &topology.Fault{Code: "nats_options", Node: o.Agent, Err: errors.New("cannot set up event publishing: no directory is set for unsent events, or the NATS stream's replica count is below 1")}
+		return nil, &topology.Fault{Code: "nats_options", Node: o.Agent, Err: errors.New(
+			"bug in the calling Go program: natsbus.Connect needs Options.Dir, and Options.Replicas of at least 1")}
 	}
 	box, err := outbox.Open(o.Dir, outbox.Limits{Messages: o.MaxEvents, Bytes: o.MaxBytes}, log)
 	if err != nil {
@@ -130,13 +131,14 @@ func (b *Bus) Publish(e events.Event) error {
 		return fmt.Errorf("event %s: %w", e.ID, err)
 	}
 	if len(raw) > events.MaxBytes {
-		return fmt.Errorf("event %s is %d bytes: at most %d are allowed", e.Kind(), len(raw), events.MaxBytes)
+		return fmt.Errorf("event %s is too large (%d bytes, limit %d), so it will be missing from `healer events tail` and hooks",
+			e.Kind(), len(raw), events.MaxBytes)
 	}
 	if _, err := events.Decode(raw); err != nil {
 		return err
 	}
 	if e.Cluster != b.cluster {
-		return fmt.Errorf("cannot publish an event of cluster %q on the event bus of cluster %q", e.Cluster, b.cluster)
+		return fmt.Errorf("bug in the calling Go program: an event of cluster %q was published on the NATS connection of cluster %q", e.Cluster, b.cluster)
 	}
 	m := outbox.Message{ID: e.ID, Subject: events.Subject(e.Cluster, e.Kind()), At: time.Now(), Body: raw}
 	_, err = b.box.Append(m)

@@ -164,7 +164,8 @@ func (h *history) session(ctx context.Context) error {
 			return err
 		}
 		if meta.Sequence.Consumer != want {
-			return fmt.Errorf("NATS delivered events out of sequence: got message %d, expected message %d", meta.Sequence.Consumer, want)
+			return fmt.Errorf("NATS delivered event number %d instead of %d, so Healer reads again from the last event it received",
+				meta.Sequence.Consumer, want)
 		}
 		if err := h.deliver(ctx, h.decode(m.Data(), meta.Sequence.Stream, meta.NumPending == 0)); err != nil {
 			return err

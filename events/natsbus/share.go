@@ -57,7 +57,8 @@ func (c *Client) Share(ctx context.Context, o Sharing, handle func(ctx context.C
 		return nil, patternFault(err)
 	}
 	if err := events.CheckCluster(o.Name); err != nil || o.Limit <= 0 || o.Tries < 1 || o.Parallel < 1 {
-		return nil, &topology.Fault{Code: "nats_options", Err: fmt.Errorf("internal error: cannot create a shared NATS consumer: its name is invalid, or its option Limit, Tries or Parallel is not above zero: %+v", o)}
+		return nil, &topology.Fault{Code: "nats_options", Err: fmt.Errorf(
+			"bug in the calling Go program: natsbus.Sharing needs a valid Name, and Limit, Tries and Parallel above zero: %+v", o)}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	unlink := context.AfterFunc(c.ctx, cancel)

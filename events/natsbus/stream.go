@@ -154,7 +154,8 @@ func (s *stream) ensure(ctx context.Context) (int, error) {
 		return 0, fmt.Errorf("NATS stream %s belongs to another cluster: it has the subjects %v; rename the cluster, or remove the stream", s.name, have.Subjects)
 	}
 	if info.Cluster != nil && info.Cluster.Leader == "" {
-		return have.Replicas, fmt.Errorf("NATS stream %s, which stores Healer's events, currently has no leader", s.name)
+		return have.Replicas, fmt.Errorf("NATS stream %s, which stores Healer's events, currently has no leader: "+
+			"a majority of its NATS servers must be running and connected", s.name)
 	}
 	if have.Replicas >= s.want.Replicas {
 		return have.Replicas, nil
@@ -199,7 +200,8 @@ func explain(err error) error {
 	case errors.Is(err, nats.ErrReconnectBufExceeded), errors.Is(err, nats.ErrDisconnected):
 		return errors.New("not connected to NATS")
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, nats.ErrNoResponders):
-		return fmt.Errorf("JetStream does not answer: it has no leader, which needs a majority of the NATS servers: %w", err)
+		return fmt.Errorf("NATS JetStream, which stores Healer's events, does not answer; "+
+			"check that a majority of the NATS servers are running and can reach each other: %w", err)
 	case errors.Is(err, jetstream.ErrJetStreamNotEnabled), errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):
 		return fmt.Errorf("the NATS server has no JetStream; enable it, or use the embedded server: %w", err)
 	}

@@ -19,7 +19,7 @@ func Envelope() ([]byte, error) { return files.ReadFile(envelope) }
 // Data is the schema of the data of a kind.
 func Data(k events.Kind) ([]byte, error) {
 	if _, known := k.Severity(); !known {
-		return nil, fmt.Errorf("event kind %q is unknown", k)
+		return nil, fmt.Errorf("event kind %q is unknown: `healer events tail --help` lists the kinds", k)
 	}
 	return files.ReadFile(string(k) + ".json")
 }

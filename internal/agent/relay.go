@@ -78,7 +78,8 @@ func (s *scheduler) checkNoNewLoss(planned planner.World, p planner.Plan) error 
 		slices.ContainsFunc(p.Survivors, now.Fenced) ||
 		slices.ContainsFunc(p.Relays, func(l planner.RelayedLink) bool { return !now.MayRelay(l.Direction()) })
 	if s.table.Yields(schedule.RelayRound, schedule.NewNodeLoss, loss, now.Now) {
-		return errors.New("the relaying of changes around a broken replication link was interrupted, because a node's state has changed (for example, it has failed) and that must be handled first")
+		return errors.New("Healer stopped forwarding changes around a broken subscription, " +
+			"because a node has failed or changed state and Healer must handle that first")
 	}
 	return nil
 }

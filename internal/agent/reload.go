@@ -72,7 +72,8 @@ func onlyWorkDiffers(c config.Config, next *config.Config) bool {
 func reloadable(now *config.Config, o Options) error {
 	switch {
 	case o.Config.Cluster != now.Cluster:
-		return fmt.Errorf("the configuration file is for cluster %s, but this agent's data directory belongs to cluster %s", o.Config.Cluster, now.Cluster)
+		return fmt.Errorf("the configuration file now names cluster %s, but a reload cannot rename the cluster: set `cluster` back to %s",
+			o.Config.Cluster, now.Cluster)
 	case len(o.Config.Nodes) == 1:
 		return errors.New("the configuration file lists only one node, and a single node needs no agent")
 	}

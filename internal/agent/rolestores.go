@@ -26,7 +26,7 @@ func (r *roleDriver) onStores(ctx context.Context, a role.Action) error {
 	case role.RemoveStores:
 		return r.stores.Remove(ctx)
 	default:
-		return fmt.Errorf("internal error: the agent does not know how to %s", a.Kind)
+		return fmt.Errorf("internal error: this version of Healer cannot run the action %q; report a bug", a.Kind)
 	}
 }
 

@@ -26,7 +26,8 @@ const (
 
 // errSuspended interrupts a readmission. Unlike a recovery it is not left to finish, because it may take hours and can safely
 // start over.
-var errSuspended = errors.New("the node was not added back to the cluster, because an operator paused Healer or put the node under maintenance")
+var errSuspended = errors.New("the node was not added back to the cluster, because an operator paused Healer or put the node under maintenance: " +
+	"run `healer resume`, or `healer node maintenance NODE --end`")
 
 // runForNode carries out the plan for a lost or returned node.
 func (s *scheduler) runForNode(ctx context.Context, obs topology.Observation, c planner.Case) {

@@ -210,7 +210,7 @@ func (f runFlags) healthy(ctx context.Context, c *config.Config) (float64, error
 			s, ok := seen[n]
 			switch {
 			case !ok:
-				return fmt.Errorf("the agent of %s does not answer", n)
+				return fmt.Errorf("the agent of %s does not answer: check that it is running and that its `api` address can be reached", n)
 			case s.State != api.Healthy:
 				return fmt.Errorf("the agent of %s reports the cluster as %s: %v", n, s.State, s.Reasons)
 			}
@@ -236,7 +236,7 @@ func (f runFlags) write(cmd *cobra.Command, r summary) error {
 		fmt.Fprintf(w, "the cluster was healthy %.0f ms after the last fault\n", r.HealthyMS)
 	}
 	if len(r.Skipped) > 0 {
-		return errors.New("not every fault could be injected")
+		return errors.New("the scenario ran only in part: the faults listed above as \"not made\" could not be injected")
 	}
 	return nil
 }

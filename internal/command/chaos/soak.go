@@ -192,7 +192,7 @@ func (f soakFlags) keys(d *scenario.Drawing) (errs []error) {
 	if f.writers != bothWriters {
 		d.Writers = f.writers
 		if !f.primary || f.writers != "all" && f.writers != "primary" {
-			errs = append(errs, fmt.Errorf("--writers %q: the value must be all, primary or both, and the option requires --primary", f.writers))
+			errs = append(errs, fmt.Errorf("--writers %q: use \"both\", or with --primary also \"all\" or \"primary\"", f.writers))
 		}
 	}
 	if commit := config.Commit(f.commit); commit != config.CommitLocal {

@@ -145,10 +145,10 @@ func (b *Box) Append(m Message) (bool, error) {
 	}
 	raw := encodeMessage(b.next, m)
 	if len(raw)-frameHeader > maxBody {
-		return false, fmt.Errorf("an event of %d bytes is too large to be queued for sending to NATS", len(m.Body))
+		return false, fmt.Errorf("an event of %d bytes is too large to be queued for NATS, so it may be missing from `healer events tail` and hooks", len(m.Body))
 	}
 	if len(b.pending) >= b.limits.Messages {
-		return false, fmt.Errorf("%w: %d messages are pending", ErrFull, len(b.pending))
+		return false, fmt.Errorf("%w: it holds %d unsent events", ErrFull, len(b.pending))
 	}
 	if used := b.used(); used+int64(len(raw)) > b.limits.Bytes {
 		return false, fmt.Errorf("%w: its files use %d of the %d bytes allowed", ErrFull, used, b.limits.Bytes)
