@@ -90,8 +90,8 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	case !done:
 		return "", res, &topology.Fault{
 			Class: topology.Transient, Code: CodeNotDone, Node: s.Node,
-			Hint: "check whether something else changes the node's replication slots or subscriptions",
-			Err:  fmt.Errorf("step %s reported no error, but a check afterwards shows that it did not take effect: %s", s.Kind, evidence),
+			Err: fmt.Errorf("step %s reported no error, but a check afterwards shows that it did not take effect: %s; "+
+				"check whether something else changes the node's replication slots or subscriptions", s.Kind, evidence),
 		}
 	}
 	return StepDone, res, nil

@@ -16,8 +16,7 @@ func FreeForWAL(dataDir string, systemID uint64) (Space, error) {
 		return Space{}, err
 	}
 	if _, err := os.Stat(filepath.Join(dataDir, "standby.signal")); err == nil || found != systemID {
-		return Space{}, fmt.Errorf("cannot measure the free space for WAL: on the agent's host, %s belongs to a standby or to a different "+
-			"PostgreSQL server, not to this node", dataDir)
+		return Space{}, fmt.Errorf("directory %s on the agent's host is not this node's data directory: it belongs to a standby or to a different PostgreSQL server", dataDir)
 	}
 	return spaceOf(filepath.Join(dataDir, "pg_wal"))
 }
