@@ -38,6 +38,10 @@ func (r *filling) readDump(ctx context.Context, bin string) (d dump, err error) 
 	if err != nil {
 		return d, err
 	}
+	notNulls, err := r.unvalidatedNotNulls(ctx)
+	if err != nil {
+		return d, err
+	}
 	restore := func(args ...string) (out string) {
 		if err == nil {
 			out, err = r.output(exec.CommandContext(ctx, filepath.Join(bin, "pg_restore"), append(args, "--file=-", archive)...))
@@ -52,20 +56,45 @@ func (r *filling) readDump(ctx context.Context, bin string) (d dump, err error) 
 	}
 	later := withoutJournalEntries(restore("--list", "--section=post-data"))
 	d.beforeRows = script(withoutExtensionComments(restore("--list", "--section=pre-data")) + publicationEntries(later))
-	d.afterRows = script(later, "--no-publications") + keyNames
-	if err == nil {
-		d.beforeRows, err = r.withColumnOrder(ctx, d.beforeRows)
+	d.afterRows = notNulls + script(later, "--no-publications") + keyNames
+	if err != nil {
+		return d, err
 	}
-	if err == nil {
-		d.beforeRows, err = r.withExtensionOwners(ctx, d.beforeRows)
+	return r.amended(ctx, d)
+}
+
+// amended adds to a dump what pg_dump leaves out, or takes a superuser for.
+func (r *filling) amended(ctx context.Context, d dump) (_ dump, err error) {
+	for _, with := range []func(context.Context, string) (string, error){r.withNotNullNames, r.withFirstParents, r.withExtensionOwners} {
+		d.beforeRows, err = with(ctx, d.beforeRows)
+		if err != nil {
+			return d, err
+		}
 	}
-	if err == nil {
-		d.beforeRows, err = r.withLentSchemas(ctx, d.beforeRows, false)
+	d.beforeRows, err = r.withLentSchemas(ctx, d.beforeRows, false)
+	if err != nil {
+		return d, err
 	}
-	if err == nil {
-		d.afterRows, err = r.withLentSchemas(ctx, d.afterRows, true)
-	}
+	d.afterRows, err = r.withLentSchemas(ctx, d.afterRows, true)
 	return d, err
+}
+
+// createdTable returns the quoted name of the table that an object's statements create, or "".
+func createdTable(sql string) string {
+	for _, kind := range []string{"TABLE", "UNLOGGED TABLE", "FOREIGN TABLE"} {
+		rest, creates := strings.CutPrefix(sql, "\nCREATE "+kind+" ")
+		if !creates {
+			continue
+		}
+		quoted := false
+		for i, c := range rest {
+			quoted = quoted != (c == '"')
+			if c == ' ' && !quoted {
+				return rest[:i]
+			}
+		}
+	}
+	return ""
 }
 
 // rewrite changes the statements of each object in a script of pg_restore.
