@@ -88,7 +88,7 @@ func (r *filling) check(ctx context.Context, schema func(context.Context) error)
 		if err := inOrder(ctx, r.connections, r.links); err != nil {
 			return err
 		}
-		return every(ctx, r.rights, r.futureRights, r.alike, r.empty, schema, r.nameUnreplicated)
+		return every(ctx, r.rights, r.futureRights, r.alike, r.empty, schema, r.nameUnreplicated, r.rowsLoadable)
 	}
 	if err := inOrder(ctx, r.connections, r.newLinks); err != nil {
 		return Obstacles(r.unpublishable, err)
@@ -284,7 +284,7 @@ func (r *filling) snapshot(ctx context.Context) (*postgres.Snapshot, map[string]
 	}
 	return nil, nil, &topology.Fault{
 		Class: topology.Transient, Code: "source_moved", Node: r.source, Hint: "run the command again",
-		Err: errors.New("cannot take a consistent snapshot of the source node: its subscriptions were still applying changes during every attempt"),
+		Err: errors.New("cannot take a consistent snapshot to copy from: this node's subscriptions applied changes during every attempt, although Healer had disabled them"),
 	}
 }
 

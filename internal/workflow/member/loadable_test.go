@@ -35,15 +35,18 @@ func TestRowsThatNoLongerPassTheirConstraints(t *testing.T) {
 		"other values":  {columns: `n int CHECK (fits(n)), d "a b", l list, p pair, r span, e span, m spans`, row: "NULL, 1, NULL, NULL, '[1,)', 'empty', '{}'"},
 		"not valid":     {columns: "n loose", row: "13", then: `ALTER TABLE "T t" ADD CHECK (n <> 13) NOT VALID; ALTER DOMAIN loose ADD CHECK (VALUE <> 13) NOT VALID;`},
 		"writing check": {columns: "n int CHECK (nextval('s') > 0)", row: "13"},
-		"is not copied": {columns: "n int CHECK (fits(n))", row: "13", then: `ALTER TABLE "T t" SET UNLOGGED;`},
+		"beside it":     {columns: "n int CONSTRAINT a CHECK (nextval('s') > 0) CONSTRAINT b CHECK (fits(n))", row: "13", want: `"b"`},
+		"is not copied": {columns: "n int CHECK (fits(n))", row: "13", then: `ALTER TABLE "T t" RENAME TO other;`},
+		"partition": {columns: "n int CHECK (fits(n))", row: "13", want: `"T t_n_check"`, then: `ALTER TABLE "T t" RENAME TO "T t1";
+			CREATE TABLE "T t" (n int) PARTITION BY LIST (n); ALTER TABLE "T t" ATTACH PARTITION "T t1" DEFAULT;`},
 	} {
 		_, err := pg.Exec(t.Context(), "DROP SCHEMA public CASCADE; CREATE SCHEMA public;"+fmt.Sprintf(fits, "true")+types+
 			fmt.Sprintf(`CREATE TABLE "T t" (%s); INSERT INTO "T t" VALUES (%s);`, c.columns, c.row)+c.then+fmt.Sprintf(fits, "$1 <> 13"))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		err = loadable(t.Context(), server)
-		if (err != nil) != (c.want != "") || err != nil && (!strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), `public."T t"`)) {
+		err = loadable(t.Context(), server, []string{"public"}, []string{"T t"})
+		if (err != nil) != (c.want != "") || err != nil && (!strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), `public."T t`)) {
 			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}
 	}

@@ -128,8 +128,11 @@ func (r *replacing) endUnconfirmed(ctx context.Context, needed int) error {
 
 // check fails unless the node has nothing of its own, and can take the source's schema and rows. It changes nothing.
 func (r *replacing) check(ctx context.Context) error {
-	if err := inOrder(ctx, r.links, r.rights); err != nil || ladder.Begun(r.seen, r.node) {
+	if err := inOrder(ctx, r.links, r.rights); err != nil {
 		return err
+	}
+	if ladder.Begun(r.seen, r.node) {
+		return r.rowsLoadable(ctx)
 	}
 	if ladder.Begun(r.Observation, r.node) || r.Fill.UnlessMoved && r.applied(r.Observation) != r.applied(r.seen) {
 		return topology.Faultf(topology.Conflict, "not_parted", "no rebuild is needed now: %s is applying changes from %s again", r.node, r.source)
@@ -153,7 +156,7 @@ func (r *replacing) sourceComplete(ctx context.Context) error {
 	}
 	return &topology.Fault{
 		Code: "not_empty", Node: r.node, Hint: "run healer schema sync to see what stops that change",
-		Err: fmt.Errorf("the primary %s has not finished an earlier schema change, so %s may have rows that it lacks", r.source, r.node),
+		Err: fmt.Errorf("cannot rebuild this node yet: it may have rows that the primary %s lacks, because a schema change is unfinished there", r.source),
 	}
 }
 
