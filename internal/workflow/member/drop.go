@@ -76,6 +76,9 @@ func (r *dropping) remove(ctx context.Context, on topology.NodeState, o planner.
 	switch {
 	case o.Kind == planner.ObjectSubscription:
 		i := slices.IndexFunc(on.Subscriptions, func(s topology.Subscription) bool { return s.Name == o.Name })
+		if i < 0 {
+			return nil
+		}
 		return r.Engine.DropSubscription(ctx, o.Node, on.Subscriptions[i].ID)
 	case o.Kind == planner.ObjectMark:
 		return r.Engine.ForgetMark(ctx, o.Node, r.node, o.Name)
