@@ -56,8 +56,8 @@ func (f *Fault) Error() string {
 	if f.Node != "" {
 		msg = f.Node + ": " + msg
 	}
-	if f.Hint != "" {
-		msg += " (" + f.Hint + ")"
+	if hint := " (" + f.Hint + ")"; f.Hint != "" && !strings.HasSuffix(msg, hint) { // a Fault may pass on the hint of its cause
+		msg += hint
 	}
 	return msg
 }

@@ -114,3 +114,10 @@ func TestFault(t *testing.T) {
 		t.Error("an unclassified error must not be retried")
 	}
 }
+
+func TestFaultShowsItsCausesHintOnce(t *testing.T) {
+	cause := &topology.Fault{Hint: "wait", Err: io.EOF}
+	if got := (&topology.Fault{Node: "n1", Hint: cause.Hint, Err: cause}).Error(); got != "n1: EOF (wait)" {
+		t.Errorf("got %q", got)
+	}
+}

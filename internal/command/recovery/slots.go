@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -80,10 +81,10 @@ positions are LSNs in the WAL of the node that has the slot.`),
 			if err := cli.Show(cmd.OutOrStdout(), f.output, l, l.table); err != nil {
 				return err
 			}
-			for name, problem := range l.Silent {
+			for _, name := range slices.Sorted(maps.Keys(l.Silent)) {
 				return &topology.Fault{
 					Class: topology.Transient, Code: "node_unreachable", Node: name,
-					Hint: "check that the server is running and accepts the dsn in the configuration file", Err: fmt.Errorf("cannot read the replication slots: %s", problem),
+					Hint: "check that the server is running and accepts the dsn in the configuration file", Err: fmt.Errorf("cannot read the replication slots: %s", l.Silent[name]),
 				}
 			}
 			return nil

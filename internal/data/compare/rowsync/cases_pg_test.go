@@ -373,7 +373,7 @@ func TestTrouble(t *testing.T) {
 	if err != nil || r.Result != Incomplete {
 		t.Fatalf("%s, %v", r.Result, err)
 	}
-	for i, want := range []string{"n2: there is no such table", "division by zero", "a block of rows took longer than 2s", "the table is on only one of the compared nodes", ""} {
+	for i, want := range []string{"n2: the table does not exist on this node", "division by zero", "a block of rows took longer than 2s", "the table is on only one of the compared nodes", ""} {
 		if got := r.Tables[i].Problem; !strings.Contains(got, want) || (want == "") != (got == "") {
 			t.Errorf("%s: problem %q, want %q", r.Tables[i].Table, got, want)
 		}

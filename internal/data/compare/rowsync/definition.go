@@ -41,7 +41,7 @@ func hashable(defs []*definition, columns []string) schema.Hasher {
 }
 
 // errNoTable says that a node has no such table.
-var errNoTable = errors.New("there is no such table")
+var errNoTable = errors.New("the table does not exist on this node")
 
 func define(ctx context.Context, conn *pgconn.PgConn, name topology.TableName) (*definition, error) {
 	all, err := defineAll(ctx, conn, []topology.TableName{name})

@@ -67,8 +67,8 @@ func TestManyTables(t *testing.T) {
 		}
 	}
 	if diff := cmp.Diff(map[string]string{
-		"public.none":   "n1: there is no such table[]",
-		"public.t9":     "n2: there is no such table[]",
+		"public.none":   "n1: the table does not exist on this node[]",
+		"public.t9":     "n2: the table does not exist on this node[]",
 		"public.t10":    "[not compared, because not on all nodes: column v]",
 		"public.copies": "[no key that all nodes share: compared by counting identical rows]",
 	}, got); diff != "" {
