@@ -138,8 +138,8 @@ func (e Entry) compare(o Entry) int {
 // validate returns what makes the entry unusable.
 func (e Entry) validate() error {
 	if !regexp.MustCompile(`^[a-z][a-z_.]{0,31}$`).MatchString(string(e.Kind)) {
-		return fmt.Errorf("%q is not a valid kind of operator command: "+
-			"it must begin with a letter and have at most 32 characters from a-z, _ and the dot", e.Kind)
+		return fmt.Errorf("the request has the invalid kind %q: "+
+			"use at most 32 lower-case letters, underscores and dots, beginning with a letter", e.Kind)
 	}
 	for _, f := range []struct {
 		field, text string

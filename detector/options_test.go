@@ -29,12 +29,12 @@ func TestOptionsAreChecked(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, spoil := range map[string]func(*Options){
-		"must both be set": func(o *Options) { o.Gossip = nil },
-		"not one of":       func(o *Options) { o.Self = "n2" },
-		"Probers has no":   func(o *Options) { o.Members = append(o.Members, "n2") },
-		"twice":            func(o *Options) { o.Members = append(o.Members, "n1") },
-		"quorum":           func(o *Options) { o.Rules.Quorum = "all" },
-		"result expires":   func(o *Options) { o.Rules.EvidenceTTL = 100 * time.Millisecond },
+		"needs both":     func(o *Options) { o.Gossip = nil },
+		"not one of":     func(o *Options) { o.Self = "n2" },
+		"Probers has no": func(o *Options) { o.Members = append(o.Members, "n2") },
+		"twice":          func(o *Options) { o.Members = append(o.Members, "n1") },
+		"quorum":         func(o *Options) { o.Rules.Quorum = "all" },
+		"result expires": func(o *Options) { o.Rules.EvidenceTTL = 100 * time.Millisecond },
 	} {
 		o := good()
 		spoil(&o)

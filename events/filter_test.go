@@ -43,8 +43,8 @@ func TestFilterCheckNamesTheMistake(t *testing.T) {
 		"node..failed": "empty part",
 		".":            "empty part",
 		"node.>.x":     "> before its end",
-		"node.f*":      "is not a valid token",
-		"node. failed": "is not a valid token",
+		"node.f*":      "may contain only",
+		"node. failed": "may contain only",
 		"coffee.*":     "matches no kind",
 		"node":         "matches no kind",
 	} {

@@ -214,7 +214,7 @@ func (r *run) observe(ctx context.Context, p planner.Plan) (StepState, Result, e
 	}
 	if next.ID != p.ID {
 		return "", Result{}, topology.Faultf(topology.Permanent, CodeWrongPlan,
-			"internal error: recovery %s from the failure of %s was stopped, because a second check of the nodes gave a different recovery, %s; "+
+			"internal error: recovery %s of failed node %s was stopped, because its ID changed to %s while it ran; "+
 				"report a bug, with the output of `healer recovery show last`", p.ID, p.Node, next.ID)
 	}
 	if !next.Fenced && !newFences(p, next) {

@@ -165,7 +165,7 @@ func (r *run) lostOf(p planner.Plan, s planner.Step) *topology.Fault {
 			}
 			return &topology.Fault{
 				Class: topology.Transient, Code: CodeNodeLost, Node: n, Hint: hint,
-				Err: fmt.Errorf("node %s was declared failed, so step %s was aborted", n, s.Kind),
+				Err: fmt.Errorf("the step %q of Healer's plan was aborted, because that step needs node %s, which has just failed", s.Kind, n),
 			}
 		}
 	}

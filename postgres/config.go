@@ -73,7 +73,7 @@ func poolOf(from *session.Source, dial session.Dial) (*pgxpool.Pool, error) {
 
 // ErrUnwanted is a cause with which to cancel a context when the result of a read is no longer needed. The connection is then
 // closed at once.
-var ErrUnwanted = errors.New("Healer canceled its own query, because it no longer needs the result")
+var ErrUnwanted = errors.New("a query was canceled, because Healer no longer needs its result; this is harmless")
 
 // cancelStatement returns a handler that cancels the running statement when its context ends, and waits briefly for the result.
 // Otherwise the statement could continue on the server, waiting for a lock or creating a slot. If the context's cause is

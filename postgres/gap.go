@@ -75,7 +75,7 @@ func (s *Server) UnmarkGap(ctx context.Context, lost string, to topology.LSN) er
 			if g.To > to {
 				return &topology.Fault{
 					Class: topology.Conflict, Code: "gap_grew", Node: s.name,
-					Err: fmt.Errorf("the recovery of %s is not finished yet: another agent or command is replaying its transactions up to LSN %v, and this run has verified them only up to %v", lost, g.To, to),
+					Err: fmt.Errorf("the recovery of %s is not finished yet: another agent or command is replaying its transactions up to LSN %v, and this run has verified them only up to %v; wait for it to finish", lost, g.To, to),
 				}
 			}
 			if err := DropMark(ctx, tx, g.Mark); err != nil {

@@ -172,7 +172,7 @@ func (s *Server) Waiting(ctx context.Context) (*topology.Fault, error) {
 	if err := s.JSON(ctx, &w, waitingSQL); err != nil || w == nil {
 		return nil, err
 	}
-	return w.fault(s.name, fmt.Errorf("session %d (%s) is waiting for the lock", w.PID, w.Kind)), nil
+	return w.fault(s.name, fmt.Errorf("session %d (%s) has been waiting for that table lock for two seconds or more", w.PID, w.Kind)), nil
 }
 
 // oneLine puts a statement on one line.

@@ -47,7 +47,7 @@ func TestWaitingNamesTheBlocker(t *testing.T) {
 				return errors.Join(errors.New("nobody waits"), err)
 			}
 			if f.Code != postgres.CodeLocked || f.Node != "n1" || !strings.Contains(f.Err.Error(), fmt.Sprintf("public.t on n1 is locked by session %d", pid)) ||
-				!strings.Contains(f.Err.Error(), " (Healer) is waiting for the lock") || !strings.Contains(f.Hint, fmt.Sprintf("pg_terminate_backend(%d)", pid)) {
+				!strings.Contains(f.Err.Error(), " (Healer) has been waiting for that table lock") || !strings.Contains(f.Hint, fmt.Sprintf("pg_terminate_backend(%d)", pid)) {
 				return fmt.Errorf("%w; %s", f.Err, f.Hint)
 			}
 			return nil

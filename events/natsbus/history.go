@@ -164,7 +164,7 @@ func (h *history) session(ctx context.Context) error {
 			return err
 		}
 		if meta.Sequence.Consumer != want {
-			return fmt.Errorf("NATS delivered event number %d instead of %d, so Healer reads again from the last event it received",
+			return fmt.Errorf("NATS delivered event number %d instead of %d; no action is needed, because Healer fetches the missed events again",
 				meta.Sequence.Consumer, want)
 		}
 		if err := h.deliver(ctx, h.decode(m.Data(), meta.Sequence.Stream, meta.NumPending == 0)); err != nil {

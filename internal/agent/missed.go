@@ -242,8 +242,8 @@ func (m *missed) removePlaceholders(ctx context.Context) (failed error) {
 			Deleted: []bykey.Deletion{{Holder: m.provider, Author: m.provider, At: m.lacked}},
 		})
 		if err != nil {
-			failed = errors.Join(failed, fmt.Errorf("table %s on %s still has a placeholder row, which Healer inserted so that a failing "+
-				"apply worker could continue, and now cannot delete: %w", row.TableName, m.node, err))
+			failed = errors.Join(failed, fmt.Errorf("table %s on %s still has a temporary row that Healer inserted to unblock an apply worker, "+
+				"because deleting it again failed (healer verify shows the row): %w", row.TableName, m.node, err))
 		}
 	}
 	return failed

@@ -78,8 +78,8 @@ func (s *scheduler) checkNoNewLoss(planned planner.World, p planner.Plan) error 
 		slices.ContainsFunc(p.Survivors, now.Fenced) ||
 		slices.ContainsFunc(p.Relays, func(l planner.RelayedLink) bool { return !now.MayRelay(l.Direction()) })
 	if s.table.Yields(schedule.RelayRound, schedule.NewNodeLoss, loss, now.Now) {
-		return errors.New("Healer stopped forwarding changes around a broken subscription, " +
-			"because a node has failed or changed state and Healer must handle that first")
+		return errors.New("the workaround for a broken subscription, which passes its changes through a third node, is paused, " +
+			"because Healer must first handle a node that has just failed or changed state: see healer status")
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func (s walSettings) read(of topology.Identity, own topology.NodeState) *walRead
 	if !of.Known() {
 		return nil
 	}
-	free, err := disk.Space{}, errors.New("Healer's role may not read the setting data_directory: grant it pg_read_all_settings")
+	free, err := disk.Space{}, errors.New("permission denied to read the setting data_directory: grant Healer's role pg_read_all_settings")
 	if s.Directory != "" {
 		free, err = disk.FreeForWAL(s.Directory, of.SystemID)
 	}

@@ -212,7 +212,7 @@ func refuseWithheld(ctx context.Context, g *mesh.Group, refreshed []engine.Pair)
 		}
 		if len(tables) > 0 {
 			f := o.Finding(tables)
-			return &topology.Fault{Class: topology.Permanent, Code: f.Code, Node: o.From, Hint: f.Remedy, Err: fmt.Errorf("%s; refreshing the subscription would only hide the problem", f.Detail)}
+			return &topology.Fault{Class: topology.Permanent, Code: f.Code, Node: o.From, Hint: f.Remedy, Err: fmt.Errorf("%s; Healer does not run REFRESH PUBLICATION, because that would only hide the problem", f.Detail)}
 		}
 	}
 	return nil

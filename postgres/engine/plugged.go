@@ -189,8 +189,8 @@ func (e *Engine) sets(ctx context.Context, source, target, lost string) ([]strin
 	if len(out) > 0 {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "no_publication", Node: source,
-			Hint: "add the table to the same replication set on every node; if " + target + " lacks changes from before that, rebuild it",
-			Err:  fmt.Errorf("cannot replay the changes of %s to %s from this node: table %v is in none of its replication sets %q", lost, target, out[0].TableName, from.Publications),
+			Hint: "add the table to the same replication set on every node; if " + target + " lacks earlier changes to the table, rebuild it",
+			Err:  fmt.Errorf("this node cannot supply the changes of failed node %s that %s has missed, because table %v is in none of this node's replication sets %q", lost, target, out[0].TableName, from.Publications),
 		}
 	}
 	return from.Publications, nil

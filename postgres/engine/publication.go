@@ -59,8 +59,8 @@ func (e *Engine) Publications(ctx context.Context, source, target, lost string) 
 	}
 	return nil, &topology.Fault{
 		Class: topology.Permanent, Code: "no_publication", Node: source,
-		Hint: "start the agent of " + source + ", which adds the table to publication " + pubAll + "; if " + target + " lacks changes from before that, rebuild it",
-		Err:  fmt.Errorf("cannot replay the changes of %s to %s from this node: no publication here includes all rows and columns of table %v", lost, target, uncovered[0]),
+		Hint: "start the agent of " + source + ", which adds the table to publication " + pubAll + "; if " + target + " lacks earlier changes to the table, rebuild it",
+		Err:  fmt.Errorf("this node cannot supply the changes of failed node %s that %s has missed, because no publication here includes all rows and columns of table %v", lost, target, uncovered[0]),
 	}
 }
 

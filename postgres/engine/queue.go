@@ -23,7 +23,7 @@ func names(text string) ([]string, error) {
 	inner, ok := strings.CutPrefix(text, "{")
 	inner, ok2 := strings.CutSuffix(inner, "}")
 	if !ok || !ok2 {
-		return nil, fmt.Errorf("the list of replication sets %q is not an array", text)
+		return nil, fmt.Errorf("cannot parse the replication sets of a message in the queue table of pglogical or Spock: %q is not an array; please report this as a bug", text)
 	}
 	var out []string
 	var b strings.Builder

@@ -53,7 +53,7 @@ func (e *Engine) ownPublications(ctx context.Context, s *postgres.Server, sets [
 	if out := missing(ours, need, anyShape); len(out) > 0 {
 		return nil, &topology.Fault{
 			Class: topology.Transient, Code: "no_publication", Node: s.Name(), Hint: "no action is needed: the agent of " + s.Name() + " adds the table, if it is running",
-			Err: fmt.Errorf("Healer cannot decode the changes to table %v yet, because its own publication %q does not include the table", out[0], pubAll),
+			Err: fmt.Errorf("cannot decode the changes to table %v yet, because Healer's own publication %q does not include the table", out[0], pubAll),
 		}
 	}
 	return ours.names(), nil

@@ -25,7 +25,7 @@ func (e *Engine) sameSets(ctx context.Context, source, target, lost string) erro
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "sets_differ", Node: source,
 				Hint: "subscribe all nodes to the same replication sets; " + target + " needs a rebuild",
-				Err:  fmt.Errorf("cannot replay the changes of %s to %s from this node: it does not subscribe to replication set %q, which %[2]s needs", lost, target, set),
+				Err:  fmt.Errorf("this node cannot supply the changes of failed node %s that %s has missed, because this node does not subscribe to replication set %q", lost, target, set),
 			}
 		}
 	}

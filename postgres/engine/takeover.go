@@ -54,8 +54,8 @@ func takeOverTx(ctx context.Context, tx postgres.Tx, s *postgres.Server, t nodeD
 		err = noSubscription(s, sub)
 	case len(now.fences) > 0:
 		err = &topology.Fault{
-			Class: topology.Conflict, Code: "fenced_otherwise", Node: s.Name(), Hint: "wait for the recovery to finish",
-			Err: fmt.Errorf("cannot work on subscription %q now: it is disabled until its publisher, %s, rejoins the cluster", now.name, sub.Provider),
+			Class: topology.Conflict, Code: "fenced_otherwise", Node: s.Name(), Hint: "healer status shows what the rejoin waits for",
+			Err: fmt.Errorf("cannot repair subscription %q now: it stays disabled until its failed publisher, %s, has rejoined the cluster", now.name, sub.Provider),
 		}
 	case marked && m.Via != as.Via:
 		err = takeoverChanged(s.Name(), sub)

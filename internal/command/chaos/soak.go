@@ -149,7 +149,7 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 		errs = append(errs, fmt.Errorf("--engine %q: use one of %s", f.engine, strings.Join(fault.Engines(), ", ")))
 	case f.engine == fault.Native: // the default, which adds nothing to the scenarios
 	case f.majors != "newest":
-		errs = append(errs, fmt.Errorf("--pg %q cannot be used with --engine %s, which takes its servers from %s", f.majors, f.engine, localpg.EnvSpockBinDir))
+		errs = append(errs, fmt.Errorf("--pg %q cannot be used with --engine %s, which uses the PostgreSQL binaries in the directory $%s", f.majors, f.engine, localpg.EnvSpockBinDir))
 	default:
 		d.Engine = f.engine
 	}
@@ -192,7 +192,7 @@ func (f soakFlags) keys(d *scenario.Drawing) (errs []error) {
 	if f.writers != bothWriters {
 		d.Writers = f.writers
 		if !f.primary || f.writers != "all" && f.writers != "primary" {
-			errs = append(errs, fmt.Errorf("--writers %q: use \"both\", or with --primary also \"all\" or \"primary\"", f.writers))
+			errs = append(errs, fmt.Errorf("--writers %q: this flag needs --primary, and takes \"all\", \"primary\", or \"both\" to alternate between the two", f.writers))
 		}
 	}
 	if commit := config.Commit(f.commit); commit != config.CommitLocal {

@@ -25,7 +25,7 @@ func (w *walk) settle(ctx context.Context) error {
 				continue
 			}
 			if l.err == nil && l.local() && !l.from.has(l.Slot) {
-				l.err = fmt.Errorf("the server reached from this host has no replication slot %q: the subscription's connection string uses a local address, which probably leads to a different server on the subscriber's host", l.Slot)
+				l.err = fmt.Errorf("the subscription connects to a local address, which from this host probably leads to the wrong server: that server has no replication slot %q", l.Slot)
 			}
 			if l.err != nil {
 				return w.unreached(n, l.subscription, l.dsn, l.err)

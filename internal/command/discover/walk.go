@@ -224,7 +224,7 @@ func (w *walk) single(n *node) bool {
 // alone is the error for a server that replicates, but not in a mesh.
 func (w *walk) alone(start *node) error {
 	f := &topology.Fault{
-		Code: "no_mesh", Hint: "point --dsn at a server of a cluster in which every node subscribes to every other with origin = none; or, to start a new cluster from this server, name its subscriptions in --ignore",
+		Code: "no_mesh", Hint: "point --dsn at a server of a cluster in which every node subscribes to every other with origin = none; or, to make this server the first node of a new cluster, exclude its existing subscriptions with --ignore",
 		Err: fmt.Errorf("%s does not replicate in both directions with any other server", start.where()),
 	}
 	if start.engine() == config.EngineNative && len(start.Engines) > 0 {

@@ -52,7 +52,7 @@ func TestAddGrowsASingleServer(t *testing.T) {
 	alone := l.text()
 	l.fails("points to the database of n1", add("n2", "n1", "--dsn", fmt.Sprint("host=same hostaddr=127.0.0.1 port=", l.Mesh.Node("n1").Port()))...)
 	l.fails("no node has that name", add("n2", "n2", "--connection", "n9=host=127.0.0.1")...)
-	l.fails("is the address of n1", add("n2", "n2", "--connection", "n2="+l.Mesh.Node("n1").DSN())...)
+	l.fails("belongs to n1", add("n2", "n2", "--connection", "n2="+l.Mesh.Node("n1").DSN())...)
 	l.fails("choose another name", add("n1", "n2")...)
 	l.fails("once they are published: public.loose", add("n2", "n2")...)
 	l.Exec("n1", `ALTER TABLE loose REPLICA IDENTITY FULL; ALTER TABLE ticket ALTER id SET INCREMENT 1 RESTART 200`)

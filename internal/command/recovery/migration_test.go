@@ -101,7 +101,7 @@ func TestDryRunRefusesRows(t *testing.T) {
 	l.healer(1, recoverN1+" --dry-run", "publication_younger")
 	l.script(alter+` SET TABLE kv WHERE (k > 5)`, "n3")
 	for _, flags := range []string{" --rows --dry-run", " --rows"} {
-		l.healer(1, recoverN1+flags, "not fully replicated between the two: public.kv")
+		l.healer(1, recoverN1+flags, "not fully replicated between n3 and n2: public.kv")
 	}
 }
 

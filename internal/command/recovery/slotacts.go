@@ -151,7 +151,7 @@ func ours(node string, s topology.Slot, again, verb string) error {
 		}
 		return &topology.Fault{
 			Code: "not_confirmed", Node: node, Hint: "--yes " + s.Name,
-			Err: fmt.Errorf("slot %s retains WAL that %s may need in a recovery: to %s it anyway, give the slot's name as the value of --yes", s.Name, s.To, verb),
+			Err: fmt.Errorf("slot %s retains WAL that %s may need in a recovery: to %s it anyway, add --yes %[1]s", s.Name, s.To, verb),
 		}
 	default:
 		return &topology.Fault{

@@ -38,7 +38,7 @@ func Failure(node string, err error) topology.Finding {
 // missed has a remedy, because the agent no longer knows what has changed on its node if it was restarted during the term.
 func missed(node string, primary reading) error {
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "roles_differ", Node: node, Err: errors.New("the current primary lacks changes to roles that this node received from an earlier primary, so Healer does not overwrite this node's roles with the primary's"),
+		Class: topology.Permanent, Code: "roles_differ", Node: node, Err: errors.New("this node has changes to roles from before the failover that the new primary lacks, so Healer does not overwrite its roles; pg_dumpall --roles-only on both shows the difference"),
 		Hint: fmt.Sprintf("repeat those changes on %s; then run on %s as a superuser: "+
 			`BEGIN READ WRITE; SELECT healer_ddl.follow_roles(healer_ddl.followed() || '{"term": %d, "serial": 0}'); COMMIT`,
 			primary.Primary, node, primary.Term),

@@ -281,7 +281,7 @@ func TestDoubtfulProgressIsNotTrusted(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if s.Last == nil || s.Last.State != api.RecoveryFailed || !strings.Contains(s.Last.Error, "no other surviving node has that transaction") {
+		if s.Last == nil || s.Last.State != api.RecoveryFailed || !strings.Contains(s.Last.Error, "no other reachable node has that transaction") {
 			return fmt.Errorf("last recovery: %+v, refusals: %+v", s.Last, s.Refusals)
 		}
 		return nil

@@ -26,7 +26,7 @@ func HookSecret(path, cluster, clusterFile, target string) (here, below string, 
 			return here, below, nil
 		}
 	}
-	return "", below, fmt.Errorf("the hook's secret file %s does not exist, and no agent starts without it", path)
+	return "", below, fmt.Errorf("file %s, which an entry under `hooks` in the configuration names as its secret, does not exist: create it, because no agent starts without it", path)
 }
 
 // hookSecrets shares the secrets of the hooks.

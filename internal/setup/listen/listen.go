@@ -177,7 +177,7 @@ func (h Host) reached(ctx context.Context, m Member, own netip.Addr, others []st
 		unknown = errors.Join(unknown, err)
 	}
 	if unknown == nil && !own.IsValid() {
-		unknown = errors.New("this host cannot resolve its own name, and the other members have only loopback addresses")
+		unknown = errors.New("cannot find the address at which other agents reach this host: its name does not resolve, and the other agents' addresses are all loopback addresses")
 	}
 	if unknown != nil {
 		return own, &topology.Fault{

@@ -58,7 +58,7 @@ func (r *Replayer) applyMessage(ctx context.Context, p planner.Plan, l *Laggard,
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "message_in_gap", Node: l.Target,
-		Hint: fmt.Sprintf("on %s: %s SELECT pg_replication_origin_create('%s'); and run the recovery again", l.Target, by, mark),
+		Hint: fmt.Sprintf("on %s: %s SELECT pg_replication_origin_create('%s'); and run the recovery again. That origin tells Healer that the command is done", l.Target, by, mark),
 		Err:  fmt.Errorf("transaction %s from %s contains a queued pglogical or Spock command that Healer cannot replay: %s", lsn, p.Node, c.Stop),
 	}
 }

@@ -114,7 +114,7 @@ func (s *attempt) exchange(ctx context.Context) error {
 		}
 		for _, l := range blocked {
 			if s.options.Only != "" && l.To != s.options.Only {
-				return fmt.Errorf("replication from %s to %s has also stopped at a duplicate key, and this repair may handle only the subscriptions on %s", l.From, l.To, s.options.Only)
+				return fmt.Errorf("replication from %s to %s has also stopped at a duplicate key, which holds up the rebuild of %s: run healer link heal first", l.From, l.To, s.options.Only)
 			}
 			if err := s.takeOver(ctx, l.Pair, l.Subscription); err != nil {
 				return err

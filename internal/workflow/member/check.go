@@ -83,7 +83,7 @@ func (r *run) connections(context.Context) error {
 		}
 		for _, n := range r.Config.Nodes {
 			if at := address(given); n.Name != name && at[0] != "" && at == address(n.DSN) {
-				return fmt.Errorf("--connection %s: host %s, port %s is the address of %s; give the address of %[1]s", name, at[0], at[1], n.Name)
+				return fmt.Errorf("--connection %s points to the wrong node: host %s, port %s belongs to %s", name, at[0], at[1], n.Name)
 			}
 		}
 	}

@@ -283,8 +283,8 @@ func (r *filling) snapshot(ctx context.Context) (*postgres.Snapshot, map[string]
 		}
 	}
 	return nil, nil, &topology.Fault{
-		Class: topology.Transient, Code: "source_moved", Node: r.source, Hint: "run the command again",
-		Err: errors.New("cannot take a consistent snapshot to copy from: this node's subscriptions applied changes during every attempt, although Healer had disabled them"),
+		Class: topology.Transient, Code: "source_moved", Node: r.source, Hint: "stop any script that enables subscriptions, and run the command again",
+		Err: errors.New("cannot take a snapshot of this node to copy from: its subscriptions must stay disabled for a moment, but another session enabled them again during every attempt"),
 	}
 }
 

@@ -135,7 +135,7 @@ func (r *replacing) check(ctx context.Context) error {
 		return r.rowsLoadable(ctx)
 	}
 	if ladder.Begun(r.Observation, r.node) || r.Fill.UnlessMoved && r.applied(r.Observation) != r.applied(r.seen) {
-		return topology.Faultf(topology.Conflict, "not_parted", "no rebuild is needed now: %s is applying changes from %s again", r.node, r.source)
+		return topology.Faultf(topology.Conflict, "not_parted", "the rebuild was cancelled, because %s is applying changes from %s again; no action is needed", r.node, r.source)
 	}
 	var outgoing []engine.Pair
 	for _, p := range r.peers {
@@ -156,7 +156,7 @@ func (r *replacing) sourceComplete(ctx context.Context) error {
 	}
 	return &topology.Fault{
 		Code: "not_empty", Node: r.node, Hint: "run healer schema sync to see what stops that change",
-		Err: fmt.Errorf("cannot rebuild this node yet: it may have rows that the primary %s lacks, because a schema change is unfinished there", r.source),
+		Err: fmt.Errorf("cannot rebuild this node yet: the primary %s has not finished applying a migration, so a rebuild could erase rows that have not reached it", r.source),
 	}
 }
 

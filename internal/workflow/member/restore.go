@@ -98,7 +98,7 @@ func (r *Restore) unfinished(err error) error {
 		return nil
 	}
 	return Obstacles(err, &topology.Fault{
-		Code: restore.Code, Hint: "run the command again", Err: errors.New("the restore is not finished, and all nodes still refuse writes"),
+		Code: restore.Code, Hint: "fix that error, and run the command again", Err: errors.New("the error above has stopped the restore half-way, and Healer keeps all nodes read-only until it is finished"),
 	})
 }
 
@@ -147,7 +147,7 @@ func (r *Restore) await(ctx context.Context, what string, done func(context.Cont
 			r.say("waiting until %s", what)
 		}
 		if err := postgres.Pause(limited, restorePoll); err != nil {
-			return fmt.Errorf("gave up waiting until %s (the time limit is --catch-up-limit): %w", what, err)
+			return fmt.Errorf("--catch-up-limit expired before this was true: %s; raise the limit, and run the command again: %w", what, err)
 		}
 	}
 }

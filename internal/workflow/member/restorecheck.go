@@ -100,12 +100,12 @@ func (r *Restore) checkNodes(context.Context) error {
 		case n.InRecovery && n.Name != r.Node:
 			return &topology.Fault{
 				Code: string(planner.InRecovery), Node: n.Name, Err: errors.New("the server is a standby (in recovery mode), so its data cannot be replaced"),
-				Hint: "if it is the restored server: healer node restore " + n.Name + " --dry-run",
+				Hint: "promote it; or, if this is the server that you restored from the backup, name it instead: healer node restore " + n.Name + " --dry-run",
 			}
 		}
 		for _, f := range n.Findings {
 			if f.Blocking && f.Code != string(planner.InRecovery) {
-				return &topology.Fault{Code: string(planner.NodeNotReady), Node: n.Name, Hint: f.Remedy, Err: fmt.Errorf("the node is not ready: %s (%s)", f.Detail, f.Code)}
+				return &topology.Fault{Code: string(planner.NodeNotReady), Node: n.Name, Hint: f.Remedy, Err: fmt.Errorf("the restore cannot begin, because this node has a problem: %s (%s)", f.Detail, f.Code)}
 			}
 		}
 	}

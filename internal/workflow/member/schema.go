@@ -40,7 +40,7 @@ func (r *filling) schemaWork(ctx context.Context) (w schemaWork, err error) {
 	case w.tables && (r.Fill.Prepared || len(there) > 0):
 		return w, &topology.Fault{
 			Code: "schema_missing", Node: r.node, Hint: "create the tables as they are on " + r.source + ", and run the command again",
-			Err: errors.New("cannot copy the data from " + r.source + ", because these tables do not exist: " + names(missing)),
+			Err: errors.New("cannot copy the data from " + r.source + ", because on " + r.node + " these tables do not exist: " + names(missing)),
 		}
 	}
 	w.bin, err = findDump(ctx, r.Fill.Bin, r.state(r.source).Version/10000)

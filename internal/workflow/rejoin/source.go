@@ -117,7 +117,7 @@ func (r *Run) checkHasAll(ctx context.Context, source string, nodes []string) er
 		}
 		if origin := lacksOf(from, n, now.Observation()); origin != "" {
 			return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits),
-				"the rejoin waits for the recovery of %[2]s, because it must copy rows from %[1]s, and %[1]s is still missing transactions from %[2]s that %[3]s has already applied", source, origin, name)
+				"the node cannot rejoin until the recovery of %[2]s has finished: it would copy rows from %[1]s, which still lacks transactions of %[2]s that %[3]s has", source, origin, name)
 		}
 	}
 	return nil

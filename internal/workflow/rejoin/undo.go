@@ -149,7 +149,7 @@ func (b *tailUndo) restore(ctx context.Context) error {
 			return err
 		}
 	}
-	return fmt.Errorf("cannot undo the unsent transactions of the former primary %s: %w", b.plan.Node, left)
+	return fmt.Errorf("the former primary %s cannot rejoin yet, because Healer could not revert the changes that it never replicated: %w", b.plan.Node, left)
 }
 
 // pass compares and restores the rows once, except for those of the given waiting commits. left says why another pass is needed.

@@ -236,7 +236,7 @@ func (l *relayed) prove(ctx context.Context) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: l.Target,
-		Hint: "start " + l.Source + ", whose WAL has the transaction; or reconcile the rows: healer node readmit " + l.Target + " --force --dry-run",
-		Err:  fmt.Errorf("Healer was interrupted while relaying the changes of %s to this node, and cannot tell whether the transaction at LSN %s was committed here", l.Provider, session.Progress()),
+		Hint: "start " + l.Source + ", whose WAL has the transaction; if it is gone for good, compare and repair this node's rows: healer node readmit " + l.Target + " --force --dry-run",
+		Err:  fmt.Errorf("an agent was interrupted while passing the changes of %s to this node through a third node, and Healer cannot tell whether the transaction at LSN %s was committed here", l.Provider, session.Progress()),
 	}
 }

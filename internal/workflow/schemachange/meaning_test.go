@@ -343,7 +343,7 @@ func TestOldValueInAGap(t *testing.T) {
 	l.arrive("n3", "n2")
 	l.Exec("n1", `ALTER TABLE a ALTER x TYPE bigint USING x * 100`)
 	l.away = []string{"n3"}
-	l.fails("until all nodes have applied the last transactions of n3")
+	l.fails("only after all nodes have the last transactions of n3")
 	l.Must(l.Mesh.Follow(t.Context(), "n1", "n3", true))
 	l.arrive("n3", "n1")
 	l.fails("in the rows with (id) = (1) (check")

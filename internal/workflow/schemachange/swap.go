@@ -37,7 +37,7 @@ func (r *Run) refuseSwaps(ctx context.Context, node string, changes []ddl.Change
 		case filled:
 			return &topology.Fault{
 				Code: CodeManual, Node: node,
-				Err: fmt.Errorf("%s has replaced table %s with a new table that already has rows; Healer does not repeat this automatically, because on %s, clients would see it empty until its rows are copied", r.Work.Origin, name, node),
+				Err: fmt.Errorf("%s has replaced table %s with a new table that already has rows; Healer does not make the same swap on %s automatically, because clients would see it empty until its rows are copied", r.Work.Origin, name, node),
 				Hint: "keep clients of this table away from the nodes that do not have the new table, then run healer schema sync --dry-run; " +
 					"next time, fill the new table in one deployment and swap the names in another",
 			}

@@ -23,7 +23,7 @@ func TestTableIsReplaced(t *testing.T) {
 
 	l.Log("by a filled one")
 	l.Exec("n1", `CREATE TABLE copy (LIKE a INCLUDING ALL); INSERT INTO copy TABLE a; ALTER TABLE a RENAME TO second; ALTER TABLE copy RENAME TO a`)
-	l.fails("on n2, clients would see it empty")
+	l.fails("on n2 automatically, because clients would see it empty")
 	if got := l.Text("n2", `SELECT count(*)::text FROM a`); got != "2" {
 		t.Errorf("clients of n2 find %s rows", got)
 	}

@@ -112,7 +112,7 @@ func stillDiffer(tables string, report rowsync.Report) error {
 		d := report.Differences[row]
 		tables, f.Node = d.Table+": "+d.Problem, d.ProblemOn
 	}
-	f.Err = fmt.Errorf("Healer has copied newly replicated tables between the nodes, but rows of the new tables still differ: %s", tables)
+	f.Err = fmt.Errorf("tables that were added to replication have been copied between the nodes, but rows of the new tables still differ: %s", tables)
 	return f
 }
 

@@ -77,7 +77,7 @@ func (r *Run) openGap(ctx context.Context) error {
 			}
 		}
 		if len(positions) > 1 {
-			return topology.Faultf(topology.Conflict, "gap_open", "cannot copy the column values that a migration computed until all nodes have applied the last transactions of %s: wait for the recovery of %[1]s to finish", absent)
+			return topology.Faultf(topology.Conflict, "gap_open", "the migration must wait for the recovery of %s: Healer can copy the values of its new columns only after all nodes have the last transactions of %[1]s", absent)
 		}
 	}
 	return nil

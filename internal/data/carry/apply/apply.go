@@ -182,7 +182,7 @@ func (a *applier) statementFor(c *Change) (*Statement, error) {
 	st := c.Build(a.rule)
 	if st.sql == "" {
 		return nil, a.fault("no_writable_column", "make at least one column of the table updatable on "+a.s.Target.Node+", then run the recovery again",
-			c.Table, a.lsn, errors.New("cannot replay an UPDATE, because the table has no column that an UPDATE may assign to"))
+			c.Table, a.lsn, errors.New("cannot replay an UPDATE, because all of the table's columns are GENERATED ALWAYS, so none can be set"))
 	}
 	c.Table.statements[string(a.shape)] = st
 	return st, nil

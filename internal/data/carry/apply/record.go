@@ -56,7 +56,7 @@ func (a *applier) explainRecord(err error) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "change_rejected", Node: a.s.Target.Node,
-		Hint: "create what the statement needs on " + a.s.Target.Node + ", or correct the rows on which it fails. " + pg.Hint,
+		Hint: "a replayed migration has failed: create the object that it needs on " + a.s.Target.Node + ", or correct the rows on which it fails. " + pg.Hint,
 		Err:  fmt.Errorf("transaction %s of %s: %w", a.lsn, a.s.Target.Origin, err),
 	}
 }

@@ -116,7 +116,7 @@ func (r *reception) markUnlessFenced(ctx context.Context, tx postgres.Tx) error 
 }
 
 func (r *reception) unfollowed() error {
-	return topology.Faultf(topology.Conflict, "store_failed", "the agent cannot stream the primary's commits to its own disk, because subscription %s of %s has been disabled or altered", r.sub.Name, r.Node)
+	return topology.Faultf(topology.Conflict, "store_failed", "the agent has stopped keeping a local copy of the primary's commits, because subscription %s on %s was disabled or altered; it starts again once the subscription is enabled", r.sub.Name, r.Node)
 }
 
 func (r *reception) run(ctx context.Context, conn *pgconn.PgConn) error {

@@ -70,7 +70,7 @@ func (r *replay) clashed(ctx context.Context, s *apply.Session, c *apply.Clash) 
 	r.report.Conflicts.Add(c.Conflict)
 	return false, errors.Join(&topology.Fault{
 		Class: topology.Permanent, Code: "constraint_violated", Node: s.Target.Node,
-		Hint: "give the row another value on " + s.Target.Node + ", run healer link heal, then run the recovery again",
+		Hint: "change the conflicting unique value of the existing row on " + s.Target.Node + ", run healer link heal, then run the recovery again",
 		Err:  fmt.Errorf("cannot resolve a conflict between a replayed row and an existing row, because replication between the surviving nodes is stuck, probably on the same conflict: %w; the conflict: %w", stuck, c.Fault),
 	}, err)
 }

@@ -52,7 +52,7 @@ func Replay(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap) 
 }
 
 // errAgain ends a pass over the gap and asks for another one.
-var errAgain = errors.New("the replay has to start over, and decode the missing transactions from the WAL again")
+var errAgain = errors.New("the replay of the missing transactions starts again, because it needs a second pass over the WAL; no action is needed")
 
 // pass reads the gap once.
 func pass(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap, report *apply.Report, known *passMemory) (_ *keyset.Touched, err error) {
@@ -121,7 +121,7 @@ func (r *replay) finishCheck(ctx context.Context, known *passMemory) error {
 		return err
 	}
 	if r.gap.Again == nil {
-		return fmt.Errorf("the WAL of %s has all the missing transactions of %s, but they were not applied: that requires decoding the WAL a second time, which this replay cannot do", r.gap.Source, r.gap.Origin)
+		return fmt.Errorf("internal error: the WAL of %s has all the missing transactions of %s, but Healer cannot reopen it to apply them; please report this as a bug", r.gap.Source, r.gap.Origin)
 	}
 	known.complete = true
 	return errAgain

@@ -67,7 +67,7 @@ func (s *Sieve) passes(ctx context.Context, c *apply.Change) (bool, error) {
 			params[i] = append([]byte{}, d.Text...)
 		case wal.DatumUnchanged:
 			if name := c.Table.Rel.Columns[i].Name; strings.Contains(filter, name) {
-				return false, s.fault(c, filter, fmt.Errorf("the filter needs column %q, but the WAL does not contain its value (a TOASTed value that the UPDATE left unchanged)", name))
+				return false, s.fault(c, filter, fmt.Errorf("the publication's row filter needs column %q, but the WAL does not contain its value (a TOASTed value that the UPDATE left unchanged)", name))
 			}
 		}
 	}

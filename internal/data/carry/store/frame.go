@@ -42,7 +42,7 @@ const (
 )
 
 // ErrDamaged means that transactions which may have been confirmed cannot be read.
-var ErrDamaged = errors.New("the files in which the agent stores the primary's commits are lost or damaged")
+var ErrDamaged = errors.New("the agent's local copy of the primary's commits, in its data directory, is lost or damaged, so a failover cannot use it")
 
 func damaged(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrDamaged, fmt.Sprintf(format, args...))

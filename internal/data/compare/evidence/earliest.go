@@ -38,7 +38,7 @@ func (h *History) OwnCommits(ctx context.Context, node string, from topology.LSN
 
 func (h *History) commits(ctx context.Context, node string, from topology.LSN, counts func(origin string) bool, most int) (times []int64, _ error) {
 	if h == nil || from == 0 {
-		return nil, fmt.Errorf("cannot read the recent WAL of %s: either Healer has no replication slot there that retains it, or Healer does not know at which LSN to start", node)
+		return nil, fmt.Errorf("cannot read the recent changes of %s from its WAL: no replication slot of Healer is known to retain that part of it (see healer slots list)", node)
 	}
 	log, err := h.open(ctx, from)
 	if err != nil {

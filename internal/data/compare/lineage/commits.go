@@ -19,7 +19,7 @@ const (
 	quiet = 100_000
 )
 
-var errUndated = errors.New("the time of the server's promotion cannot be determined from its commit timestamps")
+var errUndated = errors.New("this server is a promoted standby, and its commit timestamps do not show when it was promoted, which Healer needs to find the transactions that it missed; compare the nodes with healer verify")
 
 // read collects the commit timestamps of the server and its peers. The server's are read again at the end, so that they
 // include every transaction that the peers have received from it since it started.
@@ -61,7 +61,7 @@ func (l *attempt) date(ctx context.Context) error {
 	}
 	i := slices.IndexFunc(l.self.Forks, func(f topology.Fork) bool { return f.Timeline == l.Timeline })
 	if i < 0 {
-		return errors.New("the promoted server does not descend from the old primary: its timeline history lacks the timeline on which this node last replicated")
+		return errors.New("the server that now answers for this node was not a standby of the previous one (the previous timeline is not in its history): check that the right server was promoted")
 	}
 	l.fork = l.self.Forks[i].SwitchLSN
 	at, err := l.Engine.ForkedAt(ctx, l.Node, l.fork)

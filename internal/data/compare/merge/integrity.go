@@ -196,7 +196,7 @@ func (m *Reconciliation) atRisk(hazards int) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: IntegrityAtRisk, Node: m.Node,
 		Err: fmt.Errorf("%d rows cannot be reconciled with the other nodes because of foreign keys or unique constraints, and are left as they are: %s", hazards, strings.Join(examples, "; ")),
-		Hint: fmt.Sprintf("correct the rows by hand (docs/troubleshooting.md#changing-a-row-on-one-node), or choose whose rows win: healer node readmit %s --keep %s --dry-run previews keeping the other nodes' rows; use --keep %[1]s instead to keep the rows of %[1]s",
+		Hint: fmt.Sprintf("correct the rows by hand (docs/troubleshooting.md#changing-a-row-on-one-node), or choose whose rows win: healer node readmit %s --keep %s --dry-run for the other nodes' rows, or --keep %[1]s for its own",
 			m.Node, m.peers[0]),
 	}
 }

@@ -111,7 +111,7 @@ func (r Outcome) Err() error {
 	case copying >= 0:
 		return Copying(r.Skipped[copying].Table, r.Skipped[copying].Why)
 	case r.Unsettled.Count > 0:
-		return topology.Faultf(topology.Transient, "unsettled", "%d rows cannot be compared, because they keep being changed: %s", r.Unsettled.Count, r.Unsettled.examples())
+		return topology.Faultf(topology.Transient, "unsettled", "%d rows cannot be compared, because they keep being changed: %s; compare them again when there are fewer writes", r.Unsettled.Count, r.Unsettled.examples())
 	}
 	return nil
 }

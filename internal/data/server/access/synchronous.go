@@ -81,8 +81,8 @@ func endWaits(ctx context.Context, s *postgres.Server) error {
 	if err != nil || len(pids) == 0 {
 		return err
 	}
-	return topology.Faultf(topology.Permanent, "quorum_unset", "the sessions with PIDs %v wait for synchronous replication; if released, they would report a successful commit that no other node has confirmed, "+
-		"and Healer's role may not terminate them: do so as a superuser, with pg_terminate_backend", pids)
+	return topology.Faultf(topology.Permanent, "quorum_unset", "the sessions with PIDs %v must end before synchronous replication is switched off, or they would report a successful commit that no other node has confirmed; "+
+		"Healer's role may not terminate them: do so as a superuser, with pg_terminate_backend", pids)
 }
 
 // stillWaiting returns the sessions whose commit began before the given time and does not finish within confirmedWithin.

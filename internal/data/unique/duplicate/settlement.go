@@ -78,7 +78,7 @@ func Open(ctx context.Context, peers []bykey.Peer, rules Rules) (*Settlement, er
 	if rules.Keep != "" && s.party(rules.Keep) == nil {
 		return nil, &topology.Fault{
 			Code: "node_unreachable", Node: rules.Keep, Hint: "name another node with --keep",
-			Err: errors.New("cannot keep the rows of " + rules.Keep + ", because that node is not among the reachable nodes"),
+			Err: errors.New("--keep " + rules.Keep + ": that node is not among the reachable nodes, so its version of the duplicate rows cannot be used"),
 		}
 	}
 	if len(s.nodes) == 0 {

@@ -107,7 +107,7 @@ func (v *Verifier) resolveDuplicate(ctx context.Context, sides [2]refusal) error
 			return err
 		}
 		if loser.problem != nil {
-			why = fmt.Errorf("%w. Alternatively, %s, and repair again", loser.problem, keepBoth)
+			why = fmt.Errorf("%w. To keep both rows, %s, and repair again", loser.problem, keepBoth)
 		}
 	}
 	for _, f := range sides {
@@ -133,7 +133,7 @@ func unanswered(ask conflict.Question) error {
 	case "":
 		return nil
 	case conflict.AskTime:
-		return fmt.Errorf("Healer cannot tell which of the two rows with the same unique value was written later; %s --prefer NODE", remedy)
+		return fmt.Errorf("cannot tell which of the two rows with the same unique value was written later; %s --prefer NODE", remedy)
 	default:
 		return fmt.Errorf("the conflict policy is \"stop\", so Healer does not choose between two rows with the same unique value; %s --conflicts last_update_wins", remedy)
 	}

@@ -232,7 +232,7 @@ func (v *Verifier) keepMoved(ctx context.Context, t *Compared, rows []*undoing) 
 	}
 	for i, u := range moved {
 		if old[i].missing() {
-			u.State, u.Problem = UndoRefused, errors.New("this row is kept, because deleting it would lose data: the repair moved it here from another key, and the row with that old key has not been restored")
+			u.State, u.Problem = UndoRefused, errors.New("this row is not deleted, because it is the only copy: the repair changed its key, and it could not be restored under the old key")
 		}
 	}
 	return nil

@@ -63,7 +63,7 @@ func Having(dir, reason string, wanted func(topology.Repair) bool) (out []string
 	return out, err
 }
 
-var errFound = errors.New("a row was saved for that reason")
+var errFound = errors.New("not a failure: the search of the saved rows has found a match, and ends early")
 
 // find returns errFound at the first row with that reason.
 func (f *File) find(reason string) error {
@@ -156,7 +156,7 @@ func (f *File) walk(visit func(batch, body) error) (topology.Repair, error) {
 	return h.Repair, err
 }
 
-var errEnd = errors.New("the file of saved rows has no further complete batch")
+var errEnd = errors.New("reached the end of the file of saved rows; a last part that is incompletely written is ignored")
 
 // next visits the batch at an offset, and returns the offset of the following batch.
 func (f *File) next(file *os.File, at int64, visit func(batch, body) error) (int64, error) {
