@@ -45,7 +45,7 @@ func FollowEvents(ctx context.Context, client *http.Client, addr string, from ti
 		}
 		e, err := events.Decode(data)
 		if err != nil {
-			return errors.Join(fmt.Errorf("the agent at %s sent an invalid event: %w", addr, err), res.Body.Close())
+			return errors.Join(fmt.Errorf("the agent at %s sent an invalid event (check that it runs the same version of Healer as this program): %w", addr, err), res.Body.Close())
 		}
 		take(e)
 	}

@@ -138,7 +138,7 @@ func (e Entry) compare(o Entry) int {
 // validate returns what makes the entry unusable.
 func (e Entry) validate() error {
 	if !regexp.MustCompile(`^[a-z][a-z_.]{0,31}$`).MatchString(string(e.Kind)) {
-		return fmt.Errorf("the request has the invalid kind %q: "+
+		return fmt.Errorf("kind %q of the request is not valid: "+
 			"use at most 32 lower-case letters, underscores and dots, beginning with a letter", e.Kind)
 	}
 	for _, f := range []struct {

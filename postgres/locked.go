@@ -91,7 +91,7 @@ func (s *Server) blocking(ctx context.Context, pid uint32) func() blockers {
 func (h blockers) fault(node string, err error) *topology.Fault {
 	f := &topology.Fault{
 		Class: topology.Transient, Code: CodeLocked, Node: node,
-		Hint: "on " + node + ": SELECT * FROM pg_locks WHERE NOT granted shows the waiting sessions; terminate the session that holds the lock, or wait for it",
+		Hint: "on " + node + ": SELECT pid, pg_blocking_pids(pid) FROM pg_locks WHERE NOT granted shows who holds the lock; terminate that session, or wait for it",
 		Err:  fmt.Errorf("a table on %s is locked: %w", node, err),
 	}
 	if len(h.By) == 0 {

@@ -94,6 +94,6 @@ func (r *refilling) keepSequences(ctx context.Context) ([]part, error) {
 			r.node, strings.Join(kept.Guessed, ", "))
 	}
 	return []part{{sql: strings.Join(kept.SQL, ";\n"), dependent: true, fault: func(err error) error {
-		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: fmt.Errorf("after copying the schema from %s, cannot set this node's sequences back to the values that they had before: %s", r.source, serverMessage(err))}
+		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: fmt.Errorf("the node's schema was not replaced with that of %s, because Healer could not preserve the current values of the node's sequences: %s", r.source, serverMessage(err))}
 	}}}, err
 }

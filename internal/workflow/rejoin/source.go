@@ -117,7 +117,7 @@ func (r *Run) checkHasAll(ctx context.Context, source string, nodes []string) er
 		}
 		if origin := lacksOf(from, n, now.Observation()); origin != "" {
 			return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits),
-				"the node cannot rejoin until the recovery of %[2]s has finished: it would copy rows from %[1]s, which still lacks transactions of %[2]s that %[3]s has", source, origin, name)
+				"the node cannot rejoin until the recovery of %[2]s has finished: it would copy rows from %[1]s, which has not yet received the last transactions of %[2]s from %[3]s", source, origin, name)
 		}
 	}
 	return nil

@@ -62,7 +62,7 @@ func (r *Round) lockRelay(ctx context.Context, provider, subscriber string) (top
 	if err := r.locks.Take(ctx, r.Nodes, subscriber, func(conn *pgconn.PgConn) error {
 		got, err := conn.Exec(ctx, fmt.Sprintf("SELECT pg_catalog.pg_try_advisory_lock(%d)", topology.RelayLock(provider))).ReadAll()
 		if err == nil && string(got[0].Rows[0][0]) != "t" {
-			return topology.Faultf(topology.Conflict, "lock_held", "another agent or command is already relaying the changes of link %s -> %s through a third node", provider, subscriber)
+			return topology.Faultf(topology.Conflict, "lock_held", "replication from %s to %s is broken, and another agent or command is already passing its changes through a third node", provider, subscriber)
 		}
 		return postgres.Wrap(subscriber, err)
 	}); err != nil {
@@ -258,7 +258,7 @@ func (l *relayed) follow(ctx context.Context) error {
 	if back, _ := via.From(l.Target); err != nil || back.Worker != topology.WorkerNone { // it only lags
 		return err
 	}
-	return topology.Faultf(topology.Transient, string(planner.NoRelay), "cannot relay the changes of %s to %s through %s, because the subscription of %[3]s to %[2]s has stopped: "+
+	return topology.Faultf(topology.Transient, string(planner.NoRelay), "replication from %s to %s is broken, and Healer cannot pass its changes through %s instead, because the subscription of %[3]s to %[2]s has stopped: "+
 		"repair that first (healer status shows the cause)", l.Provider, l.Target, l.Source)
 }
 

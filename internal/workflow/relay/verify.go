@@ -67,7 +67,7 @@ func (r *Round) await(ctx context.Context, skip func(*relayed) bool) error {
 		return l != nil && skip(l)
 	}))
 	if err != nil && !linkheal.Undecided(err) {
-		return topology.Faultf(topology.Transient, executor.CodeDeadline, "cannot relay changes through a third node yet, because another subscription has not caught up: %v", err)
+		return topology.Faultf(topology.Transient, executor.CodeDeadline, "a subscription is broken, and Healer cannot pass its changes through a third node until the working subscriptions have caught up; agents try again by themselves: %v", err)
 	}
 	return err
 }

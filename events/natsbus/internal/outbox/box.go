@@ -238,7 +238,7 @@ func (b *Box) Read(e Entry) (Message, error) {
 		err = errTorn
 	}
 	if err != nil {
-		return Message{}, fmt.Errorf("cannot read an event from outbox file %s at offset %d: %w", e.seg.path, e.off, err)
+		return Message{}, fmt.Errorf("cannot read an event that waits to be sent to NATS from file %s at offset %d: %w", e.seg.path, e.off, err)
 	}
 	return f.msg, nil
 }

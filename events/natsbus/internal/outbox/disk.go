@@ -39,7 +39,7 @@ func (b *Box) replay(s *segment, data []byte) error {
 			b.log.Warn("a file of the event outbox has an unreadable end, which is truncated",
 				"file", s.path, "offset", s.size, "bytes", lost)
 			if err := s.file.Truncate(s.size); err != nil {
-				return fmt.Errorf("cannot truncate outbox file %s: %w", s.path, err)
+				return fmt.Errorf("cannot cut the damaged end off file %s, which holds events that wait to be sent to NATS: %w", s.path, err)
 			}
 			s.dirty = true
 			return nil

@@ -48,7 +48,7 @@ func openSegment(path string, seq uint64) (*segment, []byte, error) {
 	}
 	data, err := io.ReadAll(f)
 	if err != nil {
-		return nil, nil, errors.Join(fmt.Errorf("cannot read outbox file %s: %w", path, err), f.Close())
+		return nil, nil, errors.Join(fmt.Errorf("cannot read file %s, which holds events that wait to be sent to NATS: %w", path, err), f.Close())
 	}
 	return &segment{file: f, path: path, base: seq, last: seq - 1}, data, nil
 }

@@ -133,7 +133,7 @@ func TestReplayFilters(t *testing.T) {
 			applied: []string{"begin 150 at 2", "I a", "commit"}, touched: "a:true",
 		},
 		"positions that come twice": {
-			stream: [][]wal.Message{tx("F", 160, 2), tx("F", 160, 3)}, fails: "used twice",
+			stream: [][]wal.Message{tx("F", 160, 2), tx("F", 160, 3)}, fails: "do not increase",
 		},
 		"what S has repeated after a crash is carried once": {
 			stream:  [][]wal.Message{tx("F", 160, 2, "a"), tx("F", 170, 3, "b"), tx("F", 160, 2, "a"), tx("F", 170, 3, "b"), tx("F", 180, 4, "c")},
@@ -142,7 +142,7 @@ func TestReplayFilters(t *testing.T) {
 			touched: "a:true b:true c:true",
 		},
 		"positions that were used twice where S repeats": {
-			stream: [][]wal.Message{tx("F", 160, 2), tx("F", 160, 3)}, repeats: true, fails: "used twice",
+			stream: [][]wal.Message{tx("F", 160, 2), tx("F", 160, 3)}, repeats: true, fails: "do not increase",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

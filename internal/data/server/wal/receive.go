@@ -165,7 +165,7 @@ func (r *receiver) requestKeepalive() error {
 	if silent := time.Since(r.lastMessage); silent > r.from.opts.silence {
 		return &topology.Fault{
 			Class: topology.Transient, Code: "source_silent", Node: r.from.opts.Node,
-			Err: fmt.Errorf("the server has sent nothing for %s", silent.Round(time.Second)),
+			Err: fmt.Errorf("the replication connection is given up, because PostgreSQL has sent nothing for %s: check the server and the network", silent.Round(time.Second)),
 		}
 	}
 	r.deadline = time.Time{}

@@ -188,7 +188,7 @@ func fitTogether(sets []RowSet) error {
 	seen := map[topology.TableName]bool{}
 	for _, set := range sets {
 		if seen[set.Table] || len(set.Deleted) > 0 || set.Fork != nil {
-			return fmt.Errorf("internal error: table %s was wrongly grouped with other tables for a comparison; please report this as a bug", set.Table)
+			return fmt.Errorf("internal error: table %s was wrongly grouped together with other tables for a comparison; please report this as a bug", set.Table)
 		}
 		seen[set.Table] = true
 	}
