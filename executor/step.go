@@ -86,7 +86,7 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	done, evidence, err = h.Check(ctx, p, s)
 	switch {
 	case err != nil:
-		return "", res, fmt.Errorf("step %s ran, but Healer cannot check whether it took effect: %w", s.Kind, err)
+		return "", res, fmt.Errorf("step %s of Healer's plan ran, but Healer cannot check whether it took effect; running the plan again is safe: %w", s.Kind, err)
 	case !done:
 		return "", res, &topology.Fault{
 			Class: topology.Transient, Code: CodeNotDone, Node: s.Node,

@@ -119,7 +119,7 @@ func (l *historySlotLoop) act(ctx context.Context, a historySlotAction, t topolo
 	}
 	if a.mark != t.Marked {
 		if err := l.store.MarkHistory(ctx, a.mark); err != nil {
-			return fmt.Errorf("cannot save the LSN from which Healer's history slot retains WAL (Healer stores it as the name of a replication origin): %w", err)
+			return fmt.Errorf("cannot record on the server from which LSN Healer's replication slot retains recent WAL; the agent tries again: %w", err)
 		}
 	}
 	if a.create {

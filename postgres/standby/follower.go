@@ -137,7 +137,7 @@ func (s *session) step(ctx context.Context) (time.Duration, error) {
 	case found && primary.Started == here.Started:
 		return 0, s.handOver(ctx, primary)
 	case !here.Standby && time.Since(s.promoted) > takeOverWithin:
-		return 0, errors.New("this standby has been promoted, but the node's dsn does not point to it")
+		return 0, errors.New("this standby has been promoted, but the node's dsn does not point to it: move the address in that dsn (a virtual IP, DNS name or proxy) to this server")
 	case !here.Standby || !found:
 		return lookEvery, nil
 	case s.slot == "":

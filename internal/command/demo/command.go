@@ -72,7 +72,7 @@ func exit(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, ErrInterrupted):
-		return &cli.Exit{Code: exitInterrupted, Err: errors.New("interrupted; everything was stopped and removed")}
+		return &cli.Exit{Code: exitInterrupted, Err: errors.New("interrupted; the demo's own temporary servers were stopped and removed")}
 	case errors.Is(err, ErrNotConverged):
 		return &cli.Exit{Code: exitFailed, Err: ErrNotConverged}
 	default:

@@ -89,7 +89,7 @@ func (s *spill) number(name string) uint64 {
 
 func (s *spill) name(i uint64) (string, error) {
 	if i >= uint64(len(s.names)) {
-		return "", fmt.Errorf("a temporary file in %s, in which Healer lists the primary keys of changed rows, is damaged", s.dir)
+		return "", fmt.Errorf("a temporary file in %s, in which Healer lists the primary keys of changed rows, is damaged: check that disk, and run the command or recovery again", s.dir)
 	}
 	return s.names[i], nil
 }

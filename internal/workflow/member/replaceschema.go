@@ -114,7 +114,7 @@ func (r *replacing) replacement(ctx context.Context, d dump) ([]part, error) {
 		}
 	}
 	drop := part{sql: fmt.Sprintf(dropAllSQL, db.QuoteLiteral(string(db.TextArray(schemas)))), fault: func(err error) error {
-		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: errors.New("cannot drop the node's tables and other objects to replace them with those of " + r.source + ": " + serverMessage(err))}
+		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: errors.New("cannot drop the node's tables and other objects to replace them with those of " + r.source + ", so the transaction was rolled back: " + serverMessage(err))}
 	}}
 	if r.undo == nil {
 		return append([]part{drop}, parts...), nil

@@ -48,7 +48,7 @@ func (r *Run) awaitCaughtUp(ctx context.Context, await func(context.Context, []e
 func (r *Run) anyLost(nodes []string) error {
 	for _, n := range r.Lost() {
 		if slices.Contains(nodes, n) {
-			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "the recovery was interrupted, because %s, which takes part in it, has been declared failed too", n)
+			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "the recovery was interrupted, because %s, which takes part in it, has been declared failed too; what was replayed is kept, and agents plan the recovery again", n)
 		}
 	}
 	return nil
@@ -77,7 +77,7 @@ func (r *Run) waitedForAll(node string) error {
 	return &topology.Fault{
 		Class: topology.Transient, Code: executor.CodeNodeLost, Node: node,
 		Hint: "no action needed: the rows are compared again once replication from that node is disabled, or it turns out to be up",
-		Err: fmt.Errorf("%s was declared failed while the missing transactions were being replayed, so the recovery is not finished",
+		Err: fmt.Errorf("the recovery must start again, because a second node, %s, was declared failed while the missing transactions were being replayed; what was replayed is kept, so the recovery is not finished",
 			strings.Join(slices.Sorted(maps.Keys(r.without)), ", ")),
 	}
 }
@@ -90,7 +90,7 @@ func (r *Run) checkNoSurvivorSkipped(p planner.Plan) error {
 	defer r.mu.Unlock()
 	for n := range r.without {
 		if slices.Contains(p.Survivors, n) || !slices.Contains(lost, n) {
-			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "%s was declared failed while the missing transactions were being replayed", n)
+			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "the recovery must start again, because a second node, %s, was declared failed while the missing transactions were being replayed; what was replayed is kept", n)
 		}
 	}
 	return nil

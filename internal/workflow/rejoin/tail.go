@@ -175,7 +175,7 @@ func (t *tailAttempt) process(ctx context.Context) (err error) {
 	}
 	return &topology.Fault{
 		Class: topology.Conflict, Code: string(planner.ComparisonWaits), Node: t.plan.Node, Hint: "end the sessions that write on " + t.plan.Node,
-		Err: fmt.Errorf("clients are still writing on %s, which is no longer the primary", t.plan.Node),
+		Err: fmt.Errorf("clients are still writing on %s, which is no longer the primary, so it cannot rejoin yet", t.plan.Node),
 	}
 }
 

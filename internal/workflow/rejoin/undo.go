@@ -149,7 +149,7 @@ func (b *tailUndo) restore(ctx context.Context) error {
 			return err
 		}
 	}
-	return fmt.Errorf("the former primary %s cannot rejoin yet, because Healer could not revert the changes that it never replicated: %w", b.plan.Node, left)
+	return fmt.Errorf("the former primary %s cannot rejoin yet, because rows that it wrote but never replicated could not be reset to the new primary's version: %w", b.plan.Node, left)
 }
 
 // pass compares and restores the rows once, except for those of the given waiting commits. left says why another pass is needed.
@@ -175,7 +175,7 @@ func (b *tailUndo) pass(ctx context.Context, w tail.Waiting) (left, err error) {
 }
 
 func (b *tailUndo) unsettled() error {
-	return topology.Faultf(topology.Transient, "unsettled", "rows that must be restored on %s are changing too fast to be copied", b.plan.Node)
+	return topology.Faultf(topology.Transient, "unsettled", "rows that must be restored on %s are changing too fast to be copied, so that former primary cannot rejoin yet; agents try again by themselves", b.plan.Node)
 }
 
 // checkSource fails if the source's rows may no longer replace the node's.

@@ -46,7 +46,7 @@ FROM (
 ) w WHERE w.id IN (%s) LIMIT %d`
 	got, err := db.Query(ctx, s.conn, fmt.Sprintf(query, doubtRange, db.OidList(s.originIDs), n))
 	if err != nil {
-		return false, s.wrap(fmt.Errorf("cannot read commit timestamps to check whether the last transaction replayed from %s was committed: %w", s.Target.Origin, err))
+		return false, s.wrap(fmt.Errorf("the recovery cannot go on until it knows whether the last transaction replayed from %s was committed, and the commit timestamps cannot be read: %w", s.Target.Origin, err))
 	}
 	if len(got) == 0 {
 		return false, s.unproven(ctx)

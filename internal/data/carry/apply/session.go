@@ -344,7 +344,7 @@ SELECT pg_catalog.pg_replication_origin_advance(%s, '%s');
 SELECT pg_catalog.pg_replication_origin_session_setup(%s)`,
 		db.QuoteLiteral(s.Target.OriginName), s.progress, db.QuoteLiteral(s.Target.OriginName))
 	if err := s.conn.Exec(ctx, sql).Close(); err != nil {
-		return s.wrap(fmt.Errorf("cannot set replication origin %s back to LSN %s, so that a transaction that was rolled back is applied again: %w", s.Target.OriginName, s.progress, err))
+		return s.wrap(fmt.Errorf("a replayed transaction was rolled back, and replication origin %s cannot be set back to LSN %s; the next attempt of the recovery checks what was really committed: %w", s.Target.OriginName, s.progress, err))
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ const (
 )
 
 // ErrDamaged means that transactions which may have been confirmed cannot be read.
-var ErrDamaged = errors.New("the agent's local copy of the primary's commits, in its data directory, is lost or damaged, so a failover cannot use it")
+var ErrDamaged = errors.New("the agent's local copy of the primary's commits, in its data directory, is lost or damaged; a failover that needs those commits waits for the old primary instead")
 
 func damaged(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrDamaged, fmt.Sprintf(format, args...))

@@ -76,7 +76,7 @@ func (l *attempt) date(ctx context.Context) error {
 	}
 	visible, err := l.Engine.Committed(ctx, l.Node)
 	if err == nil && !visible.After(at) {
-		err = errors.New("the promoted server's clock is behind the old primary's clock, so their commit timestamps cannot be compared")
+		err = errors.New("the promoted server's clock is behind the old primary's clock, so Healer cannot use commit timestamps to find the transactions that it missed: synchronize the clocks, and compare the nodes with healer verify")
 	}
 	l.boundary, l.horizon = at.UnixMicro(), visible.UnixMicro()
 	return err

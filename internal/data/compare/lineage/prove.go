@@ -56,7 +56,7 @@ func (m Mesh) Prove(ctx context.Context, c planner.Check, lost []string) (topolo
 		if now := m.Engine.Observe(ctx, c.Node); now.Identity != c.Of || l.self.Identity != c.Of {
 			return topology.Proof{}, &topology.Fault{
 				Class: topology.Transient, Code: string(planner.NodeUnreachable), Node: c.Node, Hint: "try again when the server is up",
-				Err: errors.New(cmp.Or(now.Problem, l.self.Problem, "the server restarted while it was being checked for lost transactions")),
+				Err: errors.New(cmp.Or(now.Problem, l.self.Problem, "the server restarted again while Healer was checking whether its last restart or promotion had lost transactions")),
 			}
 		}
 		proof := topology.Proof{Of: c.Of, Promoted: c.Promoted(), Lacks: v.lacks, Unasked: l.unasked}

@@ -38,7 +38,7 @@ func (r *Repair) AdmitUnsaved(what, why string) error {
 	if !g.has(control.RepairApproval, of.subject(unsaved)) {
 		return g.hold(of, unsaved, &topology.Fault{
 			Code: permit.CodeHeld,
-			Err:  fmt.Errorf("%sthe rows of %s (%s). Without that backup, Healer drops %[2]s only after your approval", notSaved, what, why),
+			Err:  fmt.Errorf("%sthe rows of %s (%s). Without that backup, Healer drops %[2]s only after your approval (see healer repairs list)", notSaved, what, why),
 		})
 	}
 	return nil

@@ -37,7 +37,7 @@ var (
 	// ErrNoPublication is in the error about a node whose WAL cannot be decoded.
 	ErrNoPublication = errors.New("cannot decode this part of the node's WAL, because it is older than every publication or replication set on the node; healer verify compares the rows instead")
 
-	errMoved = errors.New("the replication slot that retains this WAL was advanced or dropped while Healer was making a temporary copy of the slot")
+	errMoved = errors.New("the replication slot that retains this WAL was advanced or dropped while Healer was making a temporary copy of the slot in order to read it; nothing was changed")
 )
 
 const (

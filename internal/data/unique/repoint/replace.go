@@ -18,7 +18,7 @@ import (
 )
 
 // errChanged is why a row is left to the next pass over the nodes.
-var errChanged = errors.New("the duplicate was not resolved, because a client has changed the row, or added a row that references it")
+var errChanged = errors.New("two rows with the same unique value were not merged yet, because a client has just changed one or added a row that references it; Healer tries again")
 
 // saveLosers saves those of the first rows that the node has. It returns what readRows selected for each, by the ID of its
 // verdict.

@@ -232,7 +232,7 @@ func (v *Verifier) keepMoved(ctx context.Context, t *Compared, rows []*undoing) 
 	}
 	for i, u := range moved {
 		if old[i].missing() {
-			u.State, u.Problem = UndoRefused, errors.New("this row is not deleted, because it is the only copy: the repair changed its key, and it could not be restored under the old key")
+			u.State, u.Problem = UndoRefused, errors.New("the undo leaves this row as the repair wrote it, under its new key, because it cannot be restored under its old key and would otherwise be lost")
 		}
 	}
 	return nil

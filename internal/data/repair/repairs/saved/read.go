@@ -156,7 +156,7 @@ func (f *File) walk(visit func(batch, body) error) (topology.Repair, error) {
 	return h.Repair, err
 }
 
-var errEnd = errors.New("reached the end of the file of saved rows; a last part that is incompletely written is ignored")
+var errEnd = errors.New("not a failure: Healer has read to the end of a file in which it saved rows before repairing them")
 
 // next visits the batch at an offset, and returns the offset of the following batch.
 func (f *File) next(file *os.File, at int64, visit func(batch, body) error) (int64, error) {
