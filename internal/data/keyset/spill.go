@@ -42,7 +42,7 @@ const (
 func RemoveSpilled(dir string) error {
 	left, err := filepath.Glob(filepath.Join(dir, spillPrefix+"*"))
 	if err != nil {
-		return fmt.Errorf("cannot list the temporary files of row keys: %w", err)
+		return fmt.Errorf("cannot list the temporary files in which Healer keeps the keys of changed rows: %w", err)
 	}
 	var errs []error
 	for _, path := range left {
@@ -192,7 +192,7 @@ func (s *spill) decode(r *bufio.Reader) (string, *Row, error) {
 		e.Taken = d.names()
 	}
 	if d.err != nil {
-		return "", nil, fmt.Errorf("cannot read a temporary file of row keys: %w", d.err)
+		return "", nil, fmt.Errorf("cannot read a temporary file in which Healer lists the keys of changed rows: %w", d.err)
 	}
 	return id, e, nil
 }

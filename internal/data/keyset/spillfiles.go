@@ -16,7 +16,7 @@ func (t *Touched) flush() error {
 	if s.dir == "" {
 		dir, err := os.MkdirTemp(s.base, spillPrefix)
 		if err != nil {
-			return fmt.Errorf("cannot write row keys to a temporary file: %w", err)
+			return fmt.Errorf("cannot write the keys of changed rows to a temporary file: %w", err)
 		}
 		s.dir = dir
 	}
@@ -83,7 +83,7 @@ func (s *spill) write(name string, each func(put func(part int, record []byte) e
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("cannot write row keys to a temporary file: %w", err)
+		return fmt.Errorf("cannot write the keys of changed rows to a temporary file: %w", err)
 	}
 	return nil
 }
@@ -99,7 +99,7 @@ func (s *spill) fold(name string, level int, yield func(string, *Row) error) err
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("cannot read a temporary file of row keys: %w", err)
+			return fmt.Errorf("cannot read a temporary file in which Healer lists the keys of changed rows: %w", err)
 		}
 		// A record takes several times more space in memory than in the file.
 		if info.Size() > int64(s.limit/4) && level+1 < maxLevels {
@@ -162,7 +162,7 @@ func (s *spill) foldFile(file string, yield func(string, *Row) error) error {
 func (s *spill) records(file string, put func(string, *Row) error) (err error) {
 	f, err := os.Open(file)
 	if err != nil {
-		return fmt.Errorf("cannot read a temporary file of row keys: %w", err)
+		return fmt.Errorf("cannot read a temporary file in which Healer lists the keys of changed rows: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	r := bufio.NewReaderSize(f, 64<<10)

@@ -300,7 +300,7 @@ func (t *Touched) mergeTable(name topology.TableName, of *Touched, from *Table) 
 		return t.Err
 	})
 	if err != nil {
-		return fmt.Errorf("cannot collect the keys of the changed rows of %s: %w", name, err)
+		return fmt.Errorf("cannot list the changed rows of table %s in order to compare them: %w", name, err)
 	}
 	return nil
 }

@@ -100,7 +100,7 @@ func (r *Restore) checkNodes(context.Context) error {
 		case n.InRecovery && n.Name != r.Node:
 			return &topology.Fault{
 				Code: string(planner.InRecovery), Node: n.Name, Err: errors.New("the server is a standby (in recovery mode), so its data cannot be replaced"),
-				Hint: "promote it; or, if this is the server that you restored from the backup, name it instead: healer node restore " + n.Name + " --dry-run",
+				Hint: "promote it; or, if this is the server that you restored from the backup, run: healer node restore " + n.Name + " --dry-run",
 			}
 		}
 		for _, f := range n.Findings {

@@ -96,7 +96,7 @@ func (r *Run) comparison(ctx context.Context, p planner.Plan, nodes []string) (c
 	for _, n := range c.group.Nodes {
 		for _, f := range n.Fences {
 			if slices.Contains(nodes, f.Origin) { // since the plan was made. Its rejoin has to decide first what it has not sent
-				return c, topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows cannot be compared yet: Healer has disabled the subscription of %s to %s, and %[2]s has to rejoin first", n.Name, f.Origin)
+				return c, topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows cannot be compared yet: %[2]s has failed and must rejoin first, because %[1]s has stopped replicating from it", n.Name, f.Origin)
 			}
 		}
 	}

@@ -117,7 +117,7 @@ func checkSameFences(planned, now planner.Plan) error {
 			return &topology.Fault{
 				Class: topology.Conflict, Code: string(planner.RecoveryUnfinished), Node: reader,
 				Hint: "nothing to do: the agents plan the rejoin again",
-				Err:  fmt.Errorf("the rejoin plan is out of date: a recovery has since disabled the subscription of %s to %s", reader, planned.Node),
+				Err:  fmt.Errorf("the rejoin plan is out of date: a recovery has since disabled the subscription of %s to %s; the rejoin is planned anew", reader, planned.Node),
 			}
 		}
 	}

@@ -223,7 +223,7 @@ func (w *Workload) Share(node string, orders []int64) error {
 		return err
 	}
 	if w.ctx == nil {
-		return errors.New("the workload has not been started")
+		return errors.New("internal error: the demo's test workload has not been started")
 	}
 	left := append([]int64(nil), orders...)
 	w.done.Go(func() {
@@ -257,5 +257,5 @@ func (w *Workload) node(name string) (Node, error) {
 			return n, nil
 		}
 	}
-	return Node{}, fmt.Errorf("the workload has no node %q", name)
+	return Node{}, fmt.Errorf("the demo's test workload has no node %q", name)
 }

@@ -334,7 +334,7 @@ func (a *applier) explain(o op, err error) error {
 	case "22", "42", "44", "55", "P0", "0A": // the data, the table's definition or a trigger prevents it
 		return a.fault("change_rejected", rejectionRemedy(pg), o.Table, o.lsn, err)
 	}
-	return a.s.wrap(fmt.Errorf("transaction %s, table %s: %w", o.lsn, o.Table.Tab.Name, err))
+	return a.s.wrap(fmt.Errorf("cannot apply transaction %s, table %s: %w", o.lsn, o.Table.Tab.Name, err))
 }
 
 func rejectionRemedy(pg *pgconn.PgError) string {
@@ -347,6 +347,6 @@ func rejectionRemedy(pg *pgconn.PgError) string {
 func (a *applier) fault(code, hint string, b *Table, lsn topology.LSN, err error) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: code, Node: a.s.Target.Node, Hint: hint,
-		Err: fmt.Errorf("transaction %s of %s, table %s: %w", lsn, a.s.Target.Origin, b.Tab.Name, err),
+		Err: fmt.Errorf("cannot replay transaction %s of %s, table %s: %w", lsn, a.s.Target.Origin, b.Tab.Name, err),
 	}
 }

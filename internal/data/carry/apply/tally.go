@@ -181,7 +181,7 @@ func (a *applier) stop(o op, kind topology.ConflictKind, was string) error {
 	return a.fault("conflict_stopped",
 		"change recovery.conflicts in the configuration file, or correct the row on this node alone (docs/troubleshooting.md#changing-a-row-on-one-node), "+
 			"then run the recovery again", o.Table, o.lsn,
-		fmt.Errorf("conflict %s: row (%s), written by %s, %s", kind, o.Table.rowName(o.key),
+		fmt.Errorf("the recovery has stopped, as recovery.conflicts demands, at the conflict %s: row (%s), written by %s, %s", kind, o.Table.rowName(o.key),
 			db.Written(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}), who))
 }
 

@@ -426,7 +426,7 @@ func (r *replay) begin(ctx context.Context) error {
 func (r *replay) stop(code string, b *apply.Table, hint, format string, args ...any) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: code, Node: r.node, Hint: hint,
-		Err: fmt.Errorf("transaction %s of %s, table %s: %w",
+		Err: fmt.Errorf("cannot replay transaction %s of %s, table %s: %w",
 			r.tx.lsn, r.gap.Origin, b.Rel.Table, fmt.Errorf(format, args...)),
 	}
 }

@@ -41,11 +41,11 @@ func (r *reading) take(at int, rows [][][]byte) error {
 	for _, row := range rows {
 		n, err := strconv.ParseInt(string(row[1]), 10, 64)
 		if err != nil {
-			return fmt.Errorf("cannot parse a row count that the server returned for the comparison: %w", err)
+			return fmt.Errorf("internal error: the row count in the server's answer to Healer's query for comparing rows is not a number; please report this as a bug: %w", err)
 		}
 		versions, err := strconv.ParseInt(string(row[2]), 10, 64)
 		if err != nil {
-			return fmt.Errorf("cannot parse a sum of xmin values that the server returned for the comparison: %w", err)
+			return fmt.Errorf("internal error: the server's answer to Healer's query for comparing rows has an unexpected format; please report this as a bug: %w", err)
 		}
 		id := string(row[0])
 		t := r.tallies[at][id]

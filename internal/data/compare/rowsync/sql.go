@@ -82,7 +82,7 @@ func session(ctx context.Context, conn *pgconn.PgConn, timeout time.Duration, mo
 		"max_parallel_workers_per_gather = 0",
 	}, more...)
 	if err := conn.Exec(ctx, "SET "+strings.Join(settings, "; SET ")).Close(); err != nil {
-		return fmt.Errorf("cannot configure the session for comparing: %w", err)
+		return fmt.Errorf("cannot apply the session settings that Healer needs for comparing rows: %w", err)
 	}
 	return nil
 }

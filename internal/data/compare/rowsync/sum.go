@@ -38,7 +38,7 @@ func most(sums []sum) (rows int64) {
 func parseSum(rows, hi, lo []byte) (sum, error) {
 	n, err := strconv.ParseInt(string(rows), 10, 64)
 	if err != nil {
-		return sum{}, fmt.Errorf("cannot parse the number of rows: %w", err)
+		return sum{}, fmt.Errorf("internal error: the number of rows in the server's answer is not a number; please report this as a bug: %w", err)
 	}
 	h, err := modulo(hi)
 	if err != nil {
@@ -54,7 +54,7 @@ func modulo(text []byte) (uint64, error) {
 	}
 	v, ok := new(big.Int).SetString(string(text), 10)
 	if !ok {
-		return 0, fmt.Errorf("the server returned %q as a sum of row hashes, which is not a number", text)
+		return 0, fmt.Errorf("internal error: the checksum %q in the server's answer to Healer's query for comparing rows is not a number; please report this as a bug", text)
 	}
 	// Two's complement: And treats a negative number as infinitely long.
 	return v.And(v, new(big.Int).SetUint64(1<<64-1)).Uint64(), nil

@@ -53,7 +53,7 @@ func ReadListed(ctx context.Context, conn *pgconn.PgConn, list []topology.TableN
 	}
 	got, err := db.Query(ctx, conn, listedSQL, db.TextArray(schemas), db.TextArray(names))
 	if err != nil {
-		return nil, fmt.Errorf("cannot look for the tables that the configuration names: %w", err)
+		return nil, fmt.Errorf("cannot check whether the tables that the configuration file names exist: %w", err)
 	}
 	out := make([]Listed, len(got))
 	for i, r := range got {

@@ -199,7 +199,7 @@ func (f *File) line(file *os.File, at int64, into any) (int64, error) {
 
 func (f *File) damaged(at int64) error {
 	return &topology.Fault{
-		Code: "repair_damaged", Err: fmt.Errorf("%s is damaged after byte %d", f.path, at),
+		Code: "repair_damaged", Err: fmt.Errorf("%s is damaged after byte %d, so the rows that Healer saved in the rest of that file cannot be read", f.path, at),
 		Hint: "restore the file from a backup, or truncate a copy of it at that byte to read the rows saved before the damage",
 	}
 }
