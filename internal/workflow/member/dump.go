@@ -38,7 +38,7 @@ func (r *filling) readDump(ctx context.Context, bin string) (d dump, err error) 
 	if err != nil {
 		return d, err
 	}
-	notNulls, err := r.unvalidatedNotNulls(ctx)
+	notNulls, err := r.inheritedNotNulls(ctx)
 	if err != nil {
 		return d, err
 	}

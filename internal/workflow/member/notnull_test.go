@@ -28,10 +28,17 @@ ALTER TABLE parts ATTACH PARTITION valid FOR VALUES IN ('2020-03-04'); ALTER TAB
 
 CREATE TABLE one (a text COLLATE "C", b int); CREATE TABLE two (a text COLLATE "C"); CREATE TABLE both_ () INHERITS (one, two); CREATE TABLE below () INHERITS (both_);
 ALTER TABLE two ADD CONSTRAINT second NOT NULL a NOT VALID; ALTER TABLE one ADD CONSTRAINT first NOT NULL a NOT VALID;
-ALTER TABLE both_ ADD CONSTRAINT z_own NOT NULL b NOT VALID; ALTER TABLE one ADD CONSTRAINT a_later NOT NULL b NOT VALID`
+ALTER TABLE both_ ADD CONSTRAINT z_own NOT NULL b NOT VALID; ALTER TABLE one ADD CONSTRAINT a_later NOT NULL b NOT VALID;
+
+CREATE TABLE later (PRIMARY KEY (b), c int NOT NULL) INHERITS (one); CREATE TABLE last () INHERITS (later); COMMENT ON CONSTRAINT first ON last IS 'kept';
+CREATE TABLE checked () INHERITS (two, one); CREATE TABLE own (a text COLLATE "C" NOT NULL) INHERITS (checked);
+CREATE TABLE numbered (n int); ALTER TABLE numbered ADD NOT NULL n NOT VALID; CREATE TABLE counting () INHERITS (numbered);
+ALTER TABLE counting ALTER n SET NOT NULL, ALTER n ADD GENERATED ALWAYS AS IDENTITY;
+
+CREATE TABLE lists (k int, v int NOT NULL) PARTITION BY LIST (k); CREATE TABLE list PARTITION OF lists (v NOT NULL) DEFAULT`
 
 const describeTables = `SELECT to_jsonb(string_agg(line, E'\n' ORDER BY line)) FROM pg_class c, LATERAL (
-	SELECT concat_ws(' ', relname, conname, pg_get_constraintdef(oid), conislocal, coninhcount) FROM pg_constraint WHERE conrelid = c.oid
+	SELECT concat_ws(' ', relname, conname, pg_get_constraintdef(oid), conislocal, coninhcount, obj_description(oid)) FROM pg_constraint WHERE conrelid = c.oid
 	UNION ALL SELECT concat_ws(' ', relname, attnum, attname, attislocal, attinhcount) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0
 	UNION ALL SELECT concat_ws(' ', relname, rank() OVER (ORDER BY inhseqno), inhparent::regclass, pg_get_expr(relpartbound, c.oid)) FROM pg_inherits WHERE inhrelid = c.oid
 ) l(line) WHERE relnamespace = 'public'::regnamespace`
