@@ -39,11 +39,11 @@ type Server struct {
 func Open(name, dsn string) (*Server, error) {
 	at, err := CheckDSN(dsn)
 	if err != nil {
-		return nil, fmt.Errorf("dsn of node %s: %w", name, err)
+		return nil, fmt.Errorf("cannot use the dsn of node %s: %w", name, err)
 	}
 	source, err := sourceOf(dsn)
 	if err != nil {
-		return nil, fmt.Errorf("dsn of node %s: %w", name, err)
+		return nil, fmt.Errorf("cannot use the dsn of node %s: %w", name, err)
 	}
 	sockets := newSockets()
 	pool, err := poolOf(source, sockets.dial)

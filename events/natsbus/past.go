@@ -76,7 +76,7 @@ func (p *pastReader) run(ctx context.Context, past <-chan item, failed <-chan er
 			if errors.Is(last, jetstream.ErrStreamNotFound) {
 				return &topology.Fault{
 					Code: "stream_missing", Hint: "start an agent of the cluster, which creates the stream",
-					Err: fmt.Errorf("NATS has no stream %s", p.stream),
+					Err: fmt.Errorf("cannot read past events, because NATS has no stream %s", p.stream),
 				}
 			}
 		case <-idle.C:

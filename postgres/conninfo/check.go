@@ -93,7 +93,7 @@ func (p Params) Check() error {
 	for _, key := range []string{"connect_timeout", "keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count", "tcp_user_timeout"} {
 		if v := strings.Trim(p.Get(key), space); v != "" {
 			if _, err := strconv.ParseInt(v, 10, 32); err != nil {
-				return fmt.Errorf("%s is not an integer", key)
+				return fmt.Errorf("the connection parameter %s is not an integer", key)
 			}
 		}
 	}

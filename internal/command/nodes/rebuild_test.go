@@ -223,7 +223,9 @@ func TestRebuildRefused(t *testing.T) {
 	l.fill()
 	l.fails("has not been completed and verified", "rebuild", "n1", "--yes")
 	l.fails("table Odd.Name is not empty", "rebuild", "n1", "--yes", "--force")
-	l.fails("--from n9", "rebuild", "n1", "--yes", "--force", "--wipe", "--from", "n9")
+	for _, typo := range []string{"--from n9", "--from n1", "--slot n9/x", "--slot n2"} {
+		l.fails(typo, append([]string{"rebuild", "n1", "--yes"}, strings.Fields(typo)...)...)
+	}
 	l.lose()
 	l.replace(18, false)
 	// Marks that nothing else removes.

@@ -1,6 +1,8 @@
 package nodes
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -8,6 +10,7 @@ import (
 	"healer/config"
 	"healer/internal/command/cli"
 	"healer/planner"
+	"healer/topology"
 )
 
 func rebuildCommand(check config.DSNCheck) *cobra.Command {
@@ -39,6 +42,26 @@ those tables, each within the node's own series of numbers. Other sequences are 
 	return cmd
 }
 
+// checkNamed refuses a mistyped --from or --slot at once. The plan would come only after the wait for other runs, and might advise --force first.
+func (m *observed) checkNamed(o *fillOptions) error {
+	others := slices.DeleteFunc(m.Config.Names(), func(n string) bool { return n == o.node })
+	if from := o.asked.From; from != "" && !slices.Contains(others, from) {
+		return &topology.Fault{
+			Code: string(planner.NodeUnknown), Hint: "name one of " + strings.Join(others, ", "),
+			Err: fmt.Errorf("--from %s: not one of the other nodes of the cluster", from),
+		}
+	}
+	for _, name := range o.asked.Slots {
+		if node, slot, _ := strings.Cut(name, "/"); slot == "" || !slices.Contains(others, node) {
+			return &topology.Fault{
+				Code: string(planner.SlotUnknown), Hint: "name it as NODE/SLOT, where NODE is one of " + strings.Join(others, ", "),
+				Err: fmt.Errorf("--slot %s: not a slot on one of the other nodes of the cluster", name),
+			}
+		}
+	}
+	return nil
+}
+
 func (c *common) rebuild(cmd *cobra.Command, o *fillOptions) error {
 	if err := o.check(); err != nil {
 		return cli.Usage(cmd, err)
@@ -48,6 +71,9 @@ func (c *common) rebuild(cmd *cobra.Command, o *fillOptions) error {
 		return err
 	}
 	defer m.Close()
+	if err := m.checkNamed(o); err != nil {
+		return err
+	}
 	takenBack, err := m.awaitTurn(cmd, o.node, o.catchUp, o.dryRun)
 	if err != nil {
 		return err

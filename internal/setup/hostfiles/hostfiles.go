@@ -88,7 +88,7 @@ func Make(o Options) (*Plan, error) {
 	}
 	for _, member := range o.Config.Members() {
 		if err := m.host(member); err != nil {
-			return nil, fmt.Errorf("cannot prepare the files for the host of %s: %w", member.Name, err)
+			return nil, fmt.Errorf("cannot generate the configuration, certificate and keys for the agent of %s: %w", member.Name, err)
 		}
 	}
 	return &m.Plan, nil
@@ -150,7 +150,7 @@ func (m *maker) passwords() error {
 	for _, n := range m.Config.Nodes {
 		p, err := conninfo.Parse(n.DSN)
 		if err != nil {
-			return fmt.Errorf("dsn of node %s: %w", n.Name, err)
+			return fmt.Errorf("cannot use the dsn of node %s: %w", n.Name, err)
 		}
 		path := p.Get("passfile")
 		if seen[path] || filepath.Dir(path) != m.Target {

@@ -64,7 +64,7 @@ func (r *filling) firstLink(ctx context.Context) (engine.Link, error) {
 	source, _ := r.Config.Node(r.source)
 	dsn, err := conninfo.Parse(source.DSN)
 	if err != nil {
-		return engine.Link{}, fmt.Errorf("dsn of node %s: %w", r.source, err)
+		return engine.Link{}, fmt.Errorf("cannot use the dsn of node %s: %w", r.source, err)
 	}
 	role, password := r.Servers[r.source].Login(ctx)
 	if password != "" && r.Fill.Connections[r.source] == "" {

@@ -125,7 +125,7 @@ func (r *filling) dumpSchema(ctx context.Context, bin, archive string) error {
 func pgDump(ctx context.Context, bin string, n config.Node, args ...string) (*exec.Cmd, error) {
 	dsn, err := conninfo.Parse(n.DSN)
 	if err != nil {
-		return nil, fmt.Errorf("dsn of node %s: %w", n.Name, err)
+		return nil, fmt.Errorf("cannot use the dsn of node %s: %w", n.Name, err)
 	}
 	cmd := exec.CommandContext(ctx, filepath.Join(bin, "pg_dump"), append(args, "--dbname="+dsn.Without("password").String())...)
 	cmd.Env = append(os.Environ(), "PGCONNECT_TIMEOUT=10")

@@ -155,8 +155,8 @@ func (r *replacing) sourceComplete(ctx context.Context) error {
 		return err
 	}
 	return &topology.Fault{
-		Code: "not_empty", Node: r.node, Hint: "run healer schema sync to see what stops that change",
-		Err: fmt.Errorf("cannot rebuild this node yet: the primary %s has not finished applying a migration, so a rebuild could erase rows that have not reached it", r.source),
+		Code: "not_empty", Node: r.node, Hint: "run healer schema sync to see what stops that migration",
+		Err: fmt.Errorf("cannot rebuild this node yet: the primary %s has not finished applying a migration, so a rebuild could erase rows that the primary still lacks", r.source),
 	}
 }
 

@@ -128,7 +128,7 @@ FROM pg_catalog.pg_replication_slots WHERE restart_lsn IS NOT NULL AND slot_name
 		err = errors.New("cannot read changes from the slot, because it has been dropped or invalidated (see wal_status in pg_replication_slots)")
 	}
 	if err != nil {
-		return now, fmt.Errorf("replication slot %s on %s: %w", w.opts.Slot, w.opts.Node, err)
+		return now, fmt.Errorf("cannot read the state of replication slot %s on %s: %w", w.opts.Slot, w.opts.Node, err)
 	}
 	slot := got[0].Rows[0]
 	restart, badRestart := topology.ParseLSN(string(slot[1]))

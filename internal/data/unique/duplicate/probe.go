@@ -177,7 +177,7 @@ func (p *probe) lookUp(ctx context.Context, conn *pgconn.PgConn, found func(Dupl
 	for _, x := range p.indexes {
 		got, err := db.Query(ctx, conn, x.sql, arrays...)
 		if err != nil {
-			return fmt.Errorf("cannot look up incoming rows in index %s of %s: %w", x.name, p.b.Rel.Table, err)
+			return fmt.Errorf("cannot check whether rows that wait to be replicated would violate unique index %s of %s: %w", x.name, p.b.Rel.Table, err)
 		}
 		for _, r := range got {
 			var i int64
