@@ -57,7 +57,7 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	}
 	h, ok := r.cfg.Handlers[s.Kind]
 	if !ok {
-		return "", Result{}, topology.Faultf(topology.Permanent, "unknown_step", "internal error: this version of Healer cannot run a plan step of type %q", s.Kind)
+		return "", Result{}, topology.Faultf(topology.Permanent, "unknown_step", "internal error: this version of Healer cannot run a plan step of type %q; report a bug", s.Kind)
 	}
 	done, evidence, err := h.Check(ctx, p, s)
 	if err != nil {

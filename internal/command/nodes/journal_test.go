@@ -59,7 +59,7 @@ func TestNodesJoinTheJournal(t *testing.T) {
 	}
 	journaltest.Connect(l.Lab, login, journal.Settings{Record: true}, true, "n1", "n2")
 
-	l.fails("run the SQL that healer grants prints", add("n3")...)
+	l.fails("run the output of healer grants", add("n3")...)
 	l.Exec("n3", journal.Script("healer"))
 	l.ok(new(struct{}), add("n3")...)
 	l.migrates("n1", "after_add")

@@ -52,7 +52,7 @@ func tablesOf(f *saved.File, name string) ([]topology.TableName, error) {
 	}
 	named := slices.DeleteFunc(slices.Clone(all), func(t topology.TableName) bool { return t.String() != name && t.Name != name })
 	if len(named) != 1 {
-		return nil, fmt.Errorf("--table %s: name one of the tables of repair %s: %v", name, f.ID, all)
+		return nil, fmt.Errorf("--table %s: repair %s has no such table; name one of %v", name, f.ID, all)
 	}
 	return named, nil
 }

@@ -55,7 +55,7 @@ func (r *Run) repairDiscarded(ctx context.Context, p planner.Plan, touched []*ke
 	}
 	return transactions, repaired, &topology.Fault{
 		Class: topology.Transient, Code: "rows_differ", Hint: "on all nodes: ALTER SYSTEM SET spock.exception_behaviour = 'sub_disable'; SELECT pg_reload_conf()",
-		Err: fmt.Errorf("the recovery cannot finish, because Spock keeps discarding transactions that the surviving nodes replicate to each other (%d so far); Healer repairs their rows, but new ones keep coming", transactions),
+		Err: fmt.Errorf("the recovery cannot finish, because Spock keeps discarding transactions that the surviving nodes replicate to each other (%d so far); Healer repairs the affected rows, but Spock must be told to stop a subscription instead of discarding", transactions),
 	}
 }
 

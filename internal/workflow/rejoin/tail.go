@@ -339,7 +339,7 @@ func (t *tailAttempt) since(ctx context.Context) (int64, error) {
 		}
 	}
 	if since == math.MaxInt64 {
-		return 0, fmt.Errorf("cannot rejoin the former primary %s: no other node has recorded how far its changes had been replicated at the failover; if this persists, run healer node rebuild %[1]s --dry-run", t.plan.Node)
+		return 0, fmt.Errorf("no other node has recorded at which LSN to start reading, so the transactions that the former primary %s never replicated are saved (see healer repairs list) instead of applied", t.plan.Node)
 	}
 	return since, nil
 }

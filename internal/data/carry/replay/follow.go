@@ -195,7 +195,7 @@ func (r *replay) obstacle(m migration, doubt string) error {
 func (r *replay) unfinished(f *relation, why string) error {
 	hint := "finish the migration on " + r.node + " and " + r.gap.Source + "; the recovery then continues"
 	if r.gap.Confirm != "" && !r.gap.Migrated {
-		hint += "; if it is already complete on both, confirm that on " + r.node + ": " + r.gap.Confirm
+		hint += "; if both already have the altered table, tell Healer so by creating this marker on " + r.node + ": " + r.gap.Confirm
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: MigrationUnfinished, Node: r.node, Hint: hint,

@@ -48,7 +48,7 @@ SELECT jsonb_build_object(
 FROM s, pg_last_committed_xact() x`
 
 // ErrOutdated means that a node's schema has changed since it was read.
-var ErrOutdated = errors.New("the node's schema changed after Healer had read it, so Healer must plan the schema change again; no action is needed")
+var ErrOutdated = errors.New("the node's schema changed after Healer had read it, so Healer must plan the schema change again")
 
 // Check completes a node's Reading. schema must be its current schema, or Check returns ErrOutdated. An older schema could be
 // mistaken for the state to which the node was restored, and the objects missing after the restore for drops.
