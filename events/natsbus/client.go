@@ -84,7 +84,7 @@ func dial(ctx context.Context, o DialOptions, up func()) (*Client, error) {
 	nc, err := opts.Connect()
 	if err != nil {
 		return nil, &topology.Fault{
-			Code: "nats_connect", Hint: "correct nats.url and its credentials",
+			Code: "nats_connect", Hint: "correct the NATS address in the configuration file (nats.url or nats.client)",
 			Err: fmt.Errorf("cannot connect to NATS %v: %w", o.URLs, err),
 		}
 	}

@@ -76,7 +76,7 @@ func (e *Engine) Decoded(ctx context.Context, node string, read []string) (publi
 	if err == nil && (t.plugged() != nil || len(publications) == 0) {
 		err = &topology.Fault{
 			Class: topology.Permanent, Code: "log_unread", Node: node, Hint: "start the node's agent, which creates publication " + pubAll,
-			Err: errors.New("the node has no publication with which Healer can decode its WAL: start its agent, which creates one"),
+			Err: errors.New("the node has no publication with which Healer can decode its WAL"),
 		}
 	}
 	return publications, lines.replicas(), err

@@ -74,7 +74,7 @@ func ambiguous(r reading, o id, other string) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "origin_ambiguous", Node: r.Node,
-		Err:  fmt.Errorf("cannot tell which node wrote a transaction, because origin ID %d stands both for replication origin %q and for a Spock node (%s)", o.ID, o.Name, other),
+		Err:  fmt.Errorf("cannot tell which node wrote a transaction, because origin ID %d is ambiguous: it stands for replication origin %q, and also for %s", o.ID, o.Name, other),
 		Hint: "drop the replication origin with that ID, or rename the Spock node, whose ID is a hash of its name",
 	}
 }

@@ -98,7 +98,7 @@ func (r *Restore) unfinished(err error) error {
 		return nil
 	}
 	return Obstacles(err, &topology.Fault{
-		Code: restore.Code, Hint: "fix that error, and run the command again", Err: errors.New("the error above has stopped the restore half-way, and Healer keeps all nodes read-only until it is finished"),
+		Code: restore.Code, Hint: "fix that error, and run the command again", Err: errors.New("the error above has stopped the restore half-way, and nodes may stay read-only until it is finished"),
 	})
 }
 
@@ -147,7 +147,7 @@ func (r *Restore) await(ctx context.Context, what string, done func(context.Cont
 			r.say("waiting until %s", what)
 		}
 		if err := postgres.Pause(limited, restorePoll); err != nil {
-			return fmt.Errorf("--catch-up-limit expired before this was true: %s; raise the limit, and run the command again: %w", what, err)
+			return fmt.Errorf("the restore has stopped waiting until %s; if the time ran out, raise --catch-up-limit: %w", what, err)
 		}
 	}
 }

@@ -77,7 +77,7 @@ func (r *Run) waitedForAll(node string) error {
 	return &topology.Fault{
 		Class: topology.Transient, Code: executor.CodeNodeLost, Node: node,
 		Hint: "no action needed: the rows are compared again once replication from that node is disabled, or it turns out to be up",
-		Err: fmt.Errorf("the recovery must start again, because a second node, %s, was declared failed while the missing transactions were being replayed; what was replayed is kept, so the recovery is not finished",
+		Err: fmt.Errorf("the recovery is not finished, because %s was declared failed too while the missing transactions were being replayed; what was replayed is kept",
 			strings.Join(slices.Sorted(maps.Keys(r.without)), ", ")),
 	}
 }

@@ -159,7 +159,7 @@ func (r *Round) slotOf(ctx context.Context, sub topology.Subscription) (topology
 }
 
 func changed(provider, subscriber string) error {
-	return topology.Faultf(topology.Conflict, "link_changed", "link %s -> %s has changed since the plan was made (its subscription was altered); run the command again, or let the agents plan anew", provider, subscriber)
+	return topology.Faultf(topology.Conflict, "link_changed", "link %s -> %s has changed since the plan was made; run the command again, or let the agents plan anew", provider, subscriber)
 }
 
 func saying(format string, args ...any) executor.Result {

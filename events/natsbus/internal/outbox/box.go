@@ -14,7 +14,7 @@ import (
 // The reasons why a message is refused.
 var (
 	// ErrFull says that the bounds of the outbox are reached.
-	ErrFull = errors.New("the agent's queue of events waiting to be sent to NATS (the outbox) is full, so notifications are lost until NATS is reachable again; replication and recoveries are not affected")
+	ErrFull = errors.New("the agent's queue of events waiting to be sent to NATS (the outbox) is full, so new events may be lost until it has room again; replication and recoveries are not affected")
 	// ErrClosed says that the outbox was closed.
 	ErrClosed = errors.New("cannot publish the event: the queue of events for NATS (the outbox) has already been shut down")
 	// ErrLocked says that another process uses the directory.

@@ -65,7 +65,7 @@ func (b Books) open(ctx context.Context, g Gap) (*commitTimestamps, error) {
 	}
 	originAge, all := got[1], got[2]
 	if len(originAge) == 0 {
-		return nil, out.wrap(fmt.Errorf("the recovery cannot check that this node's WAL is complete, because replication origin %s does not exist: the subscription to %s may have been dropped", g.SourceOrigin, g.Origin))
+		return nil, out.wrap(fmt.Errorf("the recovery cannot check that the WAL of its source is complete, because replication origin %s does not exist there: the subscription to %s may have been dropped", g.SourceOrigin, g.Origin))
 	}
 	var id int64
 	if err := db.Numbers(originAge[0], &id, &out.next, &out.originAge); err != nil {
