@@ -97,7 +97,7 @@ func (l *backlogPass) reshape(ctx context.Context, f *relation) error {
 		return &topology.Fault{
 			Code: MigrationUnclear, Node: l.gap.Source,
 			Err:  fmt.Errorf("table %s was altered before %s had applied all earlier changes to it: %w", now.Rel.Table, l.node, m.unclear()),
-			Hint: "restore the table's old columns on " + l.node + " until the subscription has caught up",
+			Hint: "undo that ALTER TABLE on " + l.node + " until its subscription has caught up; if the old values are gone, rebuild the node: healer node rebuild " + l.node + " --dry-run",
 		}
 	}
 	f.named = m.forTarget()

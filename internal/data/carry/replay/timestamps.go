@@ -65,7 +65,8 @@ func (b Books) open(ctx context.Context, g Gap) (*commitTimestamps, error) {
 	}
 	originAge, all := got[1], got[2]
 	if len(originAge) == 0 {
-		return nil, out.wrap(fmt.Errorf("the recovery cannot check that the WAL of its source is complete, because replication origin %s does not exist there: the subscription to %s may have been dropped", g.SourceOrigin, g.Origin))
+		return nil, fmt.Errorf("cannot replay the transactions of failed node %s from %s, because the replication origin %s that identifies them no longer exists on %[2]s; "+
+			"its subscription was probably dropped: healer recovery plan --failed %[1]s shows what is still possible", g.Origin, out.node, g.SourceOrigin)
 	}
 	var id int64
 	if err := db.Numbers(originAge[0], &id, &out.next, &out.originAge); err != nil {
