@@ -88,7 +88,7 @@ func (r *Run) atWatermark(ctx context.Context, p planner.Plan) error {
 				Class: topology.Permanent, Code: "off_watermark", Node: node,
 				Hint: "replication origin " + sub.Origin + " was changed by hand or by another program: stop that, then run healer verify",
 				Err: fmt.Errorf("the recovery of %s cannot finish, because the replication origin that tracks its changes is at an unexpected LSN, %s: "+
-					"it should still be at %s, where the subscription was disabled, or have been advanced by the recovery to %s", p.Node, at, sub.Progress, p.Watermark),
+					"it was at %s when the subscription was disabled, and all surviving nodes should now be at %s", p.Node, at, sub.Progress, p.Watermark),
 			}
 		}
 		return nil
