@@ -122,7 +122,7 @@ func (k keeperStore) Sample(ctx context.Context) (keeper.Sample, error) {
 	}
 	k.ends.readOwn(k.node, n, at)
 	if f, blocked := n.Blocked(); blocked {
-		return keeper.Sample{}, fmt.Errorf("%s is not ready (%s): %s; %s", k.node, f.Code, f.Detail, f.Remedy)
+		return keeper.Sample{}, fmt.Errorf("cannot create recovery slots, because %s is not ready (%s): %s; %s", k.node, f.Code, f.Detail, f.Remedy)
 	}
 	s := keeper.Sample{Identity: n.Identity, Flushed: n.Flushed, Progress: map[string]topology.LSN{}, Unknown: k.unknown(n), Proven: proven, Slots: n.Slots}
 	for _, sub := range n.Subscriptions {

@@ -24,7 +24,7 @@ func (g *Group) NewFence(ctx context.Context) error {
 		}
 		for _, f := range n.Fences {
 			if _, known := before.FenceOf(f.Origin); !known && slices.Contains(names, f.Origin) && !now.Rebuilding(f.Origin) {
-				return topology.Faultf(topology.Conflict, "node_fenced", "the subscription of %s to %s was disabled (fenced) while their rows were being compared", n.Name, f.Origin)
+				return topology.Faultf(topology.Conflict, "node_fenced", "the subscription of %s to %s was disabled (fenced) while their rows were being compared, because agents have declared %[2]s failed; compare again when it has rejoined", n.Name, f.Origin)
 			}
 		}
 	}

@@ -30,7 +30,7 @@ func (r *run) steps() []step {
 	kill, late, ahead := o.Kill, o.laggard(), o.ahead()
 	steps := []step{
 		{"servers", fmt.Sprintf("start %d PostgreSQL servers that replicate both ways", o.Nodes), 3 * time.Minute, r.startServers},
-		{"agents", "start an agent for each, from one cluster file", time.Minute, r.startAgents},
+		{"agents", "start an agent for each server, from one cluster file", time.Minute, r.startAgents},
 		{"ready", "wait until the agents agree and every recovery slot is in place", 2 * time.Minute, r.awaitReady},
 		{"workload", "write on every node", time.Minute, r.startWorkload},
 		{"gap", fmt.Sprintf("cut the link %s → %s and write %d rows on %s", kill, late, o.Rows, kill), 10 * time.Minute, r.makeGap},
@@ -59,7 +59,7 @@ func (r *run) story(ctx context.Context) error {
 		cancel()
 		end := show.Step{At: r.now(), Name: s.name, What: said, Ended: true, Took: time.Since(begin)}
 		if err != nil {
-			end.Err = fmt.Errorf("%s: %w", s.says, err)
+			end.Err = fmt.Errorf("the demo could not %s: %w", s.says, err)
 		}
 		r.view.Show(end)
 		if err != nil {

@@ -339,7 +339,7 @@ func (t *tailAttempt) since(ctx context.Context) (int64, error) {
 		}
 	}
 	if since == math.MaxInt64 {
-		return 0, fmt.Errorf("no other node has recorded at which LSN to start reading, so the transactions that the former primary %s never replicated are saved (see healer repairs list) instead of applied", t.plan.Node)
+		return 0, fmt.Errorf("the transactions that the former primary %s never replicated are saved (see healer repairs list) instead of applied, because Healer cannot check them against later writes", t.plan.Node)
 	}
 	return since, nil
 }

@@ -148,10 +148,10 @@ func (b *Box) Append(m Message) (bool, error) {
 		return false, fmt.Errorf("an event of %d bytes is too large to be queued for NATS, so it may be missing from `healer events tail` and hooks", len(m.Body))
 	}
 	if len(b.pending) >= b.limits.Messages {
-		return false, fmt.Errorf("%w: it holds %d unsent events", ErrFull, len(b.pending))
+		return false, fmt.Errorf("%w (the queue holds %d events that have not reached NATS)", ErrFull, len(b.pending))
 	}
 	if used := b.used(); used+int64(len(raw)) > b.limits.Bytes {
-		return false, fmt.Errorf("%w: its files use %d of the %d bytes allowed", ErrFull, used, b.limits.Bytes)
+		return false, fmt.Errorf("%w (the queue's files use %d of the %d bytes allowed)", ErrFull, used, b.limits.Bytes)
 	}
 	seg, err := b.active(len(raw))
 	if err != nil {

@@ -77,7 +77,7 @@ func (s *Session) unproven(ctx context.Context) error {
 		Class: topology.Permanent, Code: "progress_unproven", Node: s.Target.Node,
 		Err: fmt.Errorf("cannot tell whether an interrupted recovery committed transaction %s of %s on this node: Healer searches only the node's last %d transactions, and none of them came from %[2]s",
 			s.progress, s.Target.Origin, doubtRange),
-		Hint: "start the node from which that recovery was copying; if it is gone, compare the surviving nodes with healer verify --between NODE,NODE, and rebuild the one that is behind",
+		Hint: "start any other surviving node that is down, so that the transaction can be replayed from it; if it is gone, compare the surviving nodes with healer verify --between NODE,NODE, and rebuild the one that is behind",
 	}
 }
 

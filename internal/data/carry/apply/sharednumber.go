@@ -42,7 +42,7 @@ func (a *applier) refuseSharedNumbers(ctx context.Context, b *Table, ops []*op, 
 			node := a.s.Target.Node
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "duplicate_undecided", Node: node, Hint: conflict.RenumberOn(node),
-				Err: fmt.Errorf("the recovery has stopped, because key (%s) of table %s may stand for two different rows: %w", strings.Join(l.key, ", "), b.Tab.Name, n),
+				Err: fmt.Errorf("the recovery has stopped, because two nodes have used key (%s) of table %s for different rows: %w", strings.Join(l.key, ", "), b.Tab.Name, n),
 			}
 		}
 	}

@@ -38,7 +38,7 @@ func (h *History) OwnCommits(ctx context.Context, node string, from topology.LSN
 
 func (h *History) commits(ctx context.Context, node string, from topology.LSN, counts func(origin string) bool, most int) (times []int64, _ error) {
 	if h == nil || from == 0 {
-		return nil, fmt.Errorf("cannot read the recent changes of %s from its WAL: no replication slot of Healer is known to retain that part of it (see healer slots list)", node)
+		return nil, fmt.Errorf("cannot read the recent changes of %s from its WAL: Healer has no replication slot there, or no starting LSN for it, so it cannot tell from the WAL who wrote which row; healer verify still compares the rows", node)
 	}
 	log, err := h.open(ctx, from)
 	if err != nil {

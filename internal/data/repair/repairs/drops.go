@@ -29,7 +29,7 @@ func (r *Repair) AdmitUnsaved(what, why string) error {
 	if !r.Automatic() {
 		return &topology.Fault{
 			Code: permit.CodeHeld, Hint: "if you do not need the rows, drop it by hand",
-			Err: fmt.Errorf("%sthe rows of %s (%s). Without that backup, Healer does not drop %[2]s", notSaved, what, why),
+			Err: fmt.Errorf("%sthe rows of %s (%s). A migration drops it, but without a backup of its rows Healer does not repeat the drop", notSaved, what, why),
 		}
 	}
 	g, of := r.gate, scope{table: topology.TableName{Name: what}} // each column of a table needs its own approval
@@ -38,7 +38,7 @@ func (r *Repair) AdmitUnsaved(what, why string) error {
 	if !g.has(control.RepairApproval, of.subject(unsaved)) {
 		return g.hold(of, unsaved, &topology.Fault{
 			Code: permit.CodeHeld,
-			Err:  fmt.Errorf("%sthe rows of %s (%s). Without that backup, Healer drops %[2]s only after your approval (see healer repairs list)", notSaved, what, why),
+			Err:  fmt.Errorf("%sthe rows of %s (%s). A migration drops it, but without a backup of its rows Healer repeats the drop only after your approval (see healer repairs list)", notSaved, what, why),
 		})
 	}
 	return nil

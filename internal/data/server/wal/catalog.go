@@ -145,7 +145,7 @@ func (c *Catalog) identify(ctx context.Context, attrs []attribute, p *Present) e
 		found, ok = align(columns, attrs)
 		if !ok {
 			p.Unclear = errors.Join(fmt.Errorf("the table was altered after these changes were written: it had the columns %q then and has %q now, "+
-				"and Healer cannot match the old columns to the new ones", p.Rel.Names(), p.Columns), err)
+				"and Healer cannot match the old columns to the new ones, so it cannot apply them from the WAL", p.Rel.Names(), p.Columns), err)
 			return nil
 		}
 	}
