@@ -133,7 +133,7 @@ func New(cfg Config) (*Executor, error) {
 	deadlines := DefaultDeadlines()
 	for k := range deadlines {
 		if k != planner.StepObserve && cfg.Handlers[k] == nil {
-			return nil, fmt.Errorf("internal error: no handler is registered for plan steps of type %q", k)
+			return nil, fmt.Errorf("internal error (please report it as a bug): no handler is registered for plan steps of type %q", k)
 		}
 	}
 	maps.Copy(deadlines, cfg.Deadlines)

@@ -330,7 +330,7 @@ func (r *run) executor(handlers map[planner.StepKind]executor.Handler, rules ste
 }
 
 func unsupportedStep(_ context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
-	return executor.Result{}, topology.Faultf(topology.Permanent, "unknown_step", "internal error: a plan of kind %s has no step %s", p.Kind, s.Kind)
+	return executor.Result{}, topology.Faultf(topology.Permanent, "unknown_step", "internal error (please report it as a bug): a plan of kind %s has no step %s", p.Kind, s.Kind)
 }
 
 type noPublisher struct{}

@@ -49,7 +49,7 @@ func (s *service) secret() (string, error) {
 		return word, err
 	}
 	if u, err := url.Parse(word); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
-		return "", errors.New(s.SecretFile + " contains no URL: write the URL of the Slack incoming webhook into it")
+		return "", errors.New(s.SecretFile + " contains no http or https URL: write the URL of the Slack incoming webhook into it")
 	}
 	return word, nil
 }

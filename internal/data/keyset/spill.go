@@ -317,7 +317,7 @@ func (t *Touched) Close() error {
 	dir := t.spill.dir
 	t.spill.dir = ""
 	if !strings.HasPrefix(filepath.Base(dir), spillPrefix) {
-		return fmt.Errorf("internal error: %s was not removed, because it is not one of Healer's temporary directories", dir)
+		return fmt.Errorf("internal error (please report it as a bug): %s was not removed, because it is not one of Healer's temporary directories", dir)
 	}
 	return os.RemoveAll(dir)
 }

@@ -38,7 +38,7 @@ func (r *Run) applyFence(ctx context.Context, p planner.Plan, s planner.Step) (e
 	found, _ := r.toFence.LoadAndDelete(s.Node)
 	sub, checked := found.(topology.Subscription)
 	if !checked {
-		return executor.Result{}, topology.Faultf(topology.Transient, "not_observed", "internal error: cannot disable the subscription on %s, because its state was not read first", s.Node)
+		return executor.Result{}, topology.Faultf(topology.Transient, "not_observed", "internal error (please report it as a bug): cannot disable the subscription on %s, because its state was not read first", s.Node)
 	}
 	began := time.Now()
 	worker, err := r.engine.Drain(ctx, s.Node, sub, r.options.DrainLimit)

@@ -130,5 +130,5 @@ func (r *Run) laggardOf(p planner.Plan, s planner.Step) (*gap.Laggard, error) {
 		l.Lane = pl
 		return l, nil
 	}
-	return nil, topology.Faultf(topology.Permanent, "lane_unknown", "internal error: cannot replay missing transactions on node %q, because the recovery plan lists none for it", s.Target)
+	return nil, topology.Faultf(topology.Permanent, "lane_unknown", "internal error (please report it as a bug): cannot replay missing transactions on node %q, because the recovery plan lists none for it", s.Target)
 }

@@ -16,7 +16,7 @@ var (
 	// ErrFull says that the bounds of the outbox are reached.
 	ErrFull = errors.New("the agent's queue of events waiting to be sent to NATS (the outbox) is full, so new events may be lost until it has room again; replication and recoveries are not affected")
 	// ErrClosed says that the outbox was closed.
-	ErrClosed = errors.New("cannot publish the event: the queue of events for NATS (the outbox) has already been shut down")
+	ErrClosed = errors.New("a notification was not sent to the NATS message server, because the agent is shutting down; the databases are not affected")
 	// ErrLocked says that another process uses the directory.
 	ErrLocked = errors.New("the agent's directory for unsent events (the outbox) is in use by another process")
 )

@@ -223,7 +223,7 @@ func (w *Workload) Share(node string, orders []int64) error {
 		return err
 	}
 	if w.ctx == nil {
-		return errors.New("internal error: the demo's test workload has not been started")
+		return errors.New("internal error (please report it as a bug): the demo's test workload has not been started")
 	}
 	left := append([]int64(nil), orders...)
 	w.done.Go(func() {

@@ -249,7 +249,7 @@ func next[T any](pipe *pgconn.Pipeline) (T, error) {
 	got, err := pipe.GetResults()
 	answer, ok := got.(T)
 	if err == nil && !ok {
-		err = fmt.Errorf("internal error: the server answered a pipelined statement with an unexpected message of type %T", got)
+		err = fmt.Errorf("internal error (please report it as a bug): the server answered a pipelined statement with an unexpected message of type %T", got)
 	}
 	return answer, err
 }

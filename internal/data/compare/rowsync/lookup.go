@@ -22,7 +22,7 @@ func NewLookups(nodes []Node) Lookups {
 func (l Lookups) Conn(ctx context.Context, node string) (*pgconn.PgConn, error) {
 	at := slices.IndexFunc(l.conns.nodes, func(n Node) bool { return n.Name == node })
 	if at < 0 {
-		return nil, fmt.Errorf("internal error: cannot read rows on node %q, because it is not one of the nodes being compared", node)
+		return nil, fmt.Errorf("internal error (please report it as a bug): cannot read rows on node %q, because it is not one of the nodes being compared", node)
 	}
 	return l.conns.conn(ctx, at)
 }

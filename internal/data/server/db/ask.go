@@ -61,7 +61,7 @@ func answer(pipe *pgconn.Pipeline) (a Answer, broken error) {
 		} else if _, synced := got.(*pgconn.PipelineSync); synced {
 			return a, nil
 		} else if got == nil && err == nil {
-			return a, cmp.Or(a.Err, errors.New("protocol error: the server sent neither a result nor an error for one of Healer's statements"))
+			return a, cmp.Or(a.Err, errors.New("PostgreSQL's answer to one of Healer's queries is missing: if the dsn leads through a pooler or proxy, connect directly; otherwise report a bug"))
 		}
 		a.Err = cmp.Or(a.Err, err)
 		if _, refused := errors.AsType[*pgconn.PgError](err); err != nil && !refused {
