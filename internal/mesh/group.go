@@ -111,7 +111,7 @@ func (g *Group) Server(node string) Server { return g.mesh.servers[node] }
 func (g *Group) Session(ctx context.Context, node string) (*pgconn.PgConn, error) {
 	s, ok := g.mesh.servers[node]
 	if !ok {
-		return nil, topology.Faultf(topology.Permanent, "node_unknown", "no server is configured for node %q", node)
+		return nil, topology.Faultf(topology.Permanent, "node_unknown", "node %q has no dsn: check its name, and its entry under `nodes` in the configuration file", node)
 	}
 	return s.Session(ctx)
 }
