@@ -129,9 +129,12 @@ func processFreeze(ctx context.Context, w World, f Fault, a *Active) error {
 			if !s.Stopped(pid) {
 				return fmt.Errorf("process %d still runs", pid)
 			}
-			return s.Signal(pid, 0) // an error when it has ended instead
+			return nil
 		}); err != nil {
 			return err
+		}
+		if err := s.Signal(pid, 0); err != nil {
+			return fmt.Errorf("%w: %w", ErrMoot, err) // it has ended instead of stopping
 		}
 	}
 	a.Proof = fmt.Sprintf("process %d is stopped", pids[0])
