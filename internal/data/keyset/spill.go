@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -40,13 +41,15 @@ const (
 // RemoveSpilled removes the files of spilled keys that a killed agent has left in its
 // directory. No recovery may be using the directory.
 func RemoveSpilled(dir string) error {
-	left, err := filepath.Glob(filepath.Join(dir, spillPrefix+"*"))
-	if err != nil {
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("cannot list the temporary files in which Healer keeps the keys of changed rows: %w", err)
 	}
 	var errs []error
-	for _, path := range left {
-		errs = append(errs, os.RemoveAll(path))
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), spillPrefix) {
+			errs = append(errs, os.RemoveAll(filepath.Join(dir, e.Name())))
+		}
 	}
 	return errors.Join(errs...)
 }
@@ -89,7 +92,7 @@ func (s *spill) number(name string) uint64 {
 
 func (s *spill) name(i uint64) (string, error) {
 	if i >= uint64(len(s.names)) {
-		return "", fmt.Errorf("a temporary file in %s, in which Healer lists the primary keys of changed rows, is damaged: check that disk, and run the command or recovery again", s.dir)
+		return "", fmt.Errorf("a temporary file of Healer in %s is damaged: check that disk, and run the command or recovery again", s.dir)
 	}
 	return s.names[i], nil
 }
@@ -192,7 +195,7 @@ func (s *spill) decode(r *bufio.Reader) (string, *Row, error) {
 		e.Taken = d.names()
 	}
 	if d.err != nil {
-		return "", nil, fmt.Errorf("cannot read a temporary file in which Healer lists the keys of changed rows: %w", d.err)
+		return "", nil, fmt.Errorf("cannot read their keys back from disk: %w", d.err)
 	}
 	return id, e, nil
 }

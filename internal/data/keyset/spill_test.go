@@ -2,6 +2,7 @@ package keyset
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -114,7 +115,7 @@ func touchAll(t *rapid.T, sets []*Touched) {
 }
 
 func TestRemoveSpilledTakesOnlyItsOwn(t *testing.T) {
-	dir := t.TempDir()
+	dir := filepath.Join(t.TempDir(), "data [old") // not a valid glob pattern
 	for _, name := range []string{"touched-1/a", "touched-2/b", "journal/c"} {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
@@ -127,11 +128,11 @@ func TestRemoveSpilledTakesOnlyItsOwn(t *testing.T) {
 	if err := RemoveSpilled(dir); err != nil {
 		t.Fatal(err)
 	}
-	left, err := filepath.Glob(filepath.Join(dir, "*"))
+	left, err := fs.Glob(os.DirFS(dir), "*")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff([]string{filepath.Join(dir, "journal")}, left); diff != "" {
+	if diff := cmp.Diff([]string{"journal"}, left); diff != "" {
 		t.Errorf("left (-want +got):\n%s", diff)
 	}
 }
