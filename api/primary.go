@@ -106,7 +106,7 @@ func check(role roles, primary bool) http.Handler {
 		if query.Has("lag") {
 			limit, err := parseBytes(query.Get("lag"))
 			if err != nil {
-				plain(w, http.StatusBadRequest, "lag is not a size: write bytes, or a number with kB, MB, GB or TB\n")
+				plain(w, http.StatusBadRequest, "lag is not a size: write bytes, or a number with kB, MB, GB or TB; as in PostgreSQL, the unit is case-sensitive\n")
 				return
 			}
 			maxLag = &limit
@@ -166,7 +166,7 @@ func parseBytes(s string) (uint64, error) {
 	if size := n * float64(int64(1)<<shift); known && err == nil && size >= 0 && size < 1<<63 {
 		return uint64(size), nil
 	}
-	return 0, fmt.Errorf("%q is not a size: write bytes, or a number with kB, MB, GB or TB", s)
+	return 0, fmt.Errorf("%q is not a size: write bytes, or a number with kB, MB, GB or TB; as in PostgreSQL, the unit is case-sensitive", s)
 }
 
 func collectPrimary(s Status, set func(string, float64, ...string)) {

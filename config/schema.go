@@ -228,7 +228,7 @@ func dsn(dst *string, check DSNCheck) func(value) {
 		server, err := check(s)
 		if err != nil {
 			v.bad("cannot be read: "+hide(strings.Join(strings.Fields(err.Error()), " ")),
-				"write key=value words, such as \"host=10.0.0.1 dbname=app user=healer\", or a URL, such as \"postgres://healer@10.0.0.1/app\"")
+				"correct that; a valid dsn has key=value words, such as \"host=10.0.0.1 dbname=app user=healer\", or is a URL, such as \"postgres://healer@10.0.0.1/app\"")
 			return
 		}
 		v.r.servers[v.path] = server

@@ -138,7 +138,7 @@ func (e Entry) compare(o Entry) int {
 // validate returns what makes the entry unusable.
 func (e Entry) validate() error {
 	if !regexp.MustCompile(`^[a-z][a-z_.]{0,31}$`).MatchString(string(e.Kind)) {
-		return fmt.Errorf("kind %q of the request is not valid: "+
+		return fmt.Errorf("kind %q is not a valid name for a request to the agents, such as \"maintenance\": "+
 			"use at most 32 lower-case letters, underscores and dots, beginning with a letter", e.Kind)
 	}
 	for _, f := range []struct {
@@ -153,7 +153,7 @@ func (e Entry) validate() error {
 		}
 	}
 	if !e.Until.IsZero() && !e.Ended && !e.Until.After(e.At) {
-		return fmt.Errorf("until %s (the end time) is not later than the start time %s: choose a later end time", e.Until.Format(time.RFC3339), e.At.Format(time.RFC3339))
+		return fmt.Errorf("until (the end time) is %s, which is not later than the start time %s: choose a later end time", e.Until.Format(time.RFC3339), e.At.Format(time.RFC3339))
 	}
 	return nil
 }

@@ -79,7 +79,7 @@ func (f Filter) Check() error {
 		case t == ">" && i != len(tokens)-1:
 			return fmt.Errorf("pattern %q of event kinds has the wildcard > before its end: it is allowed only as the last part", f.Kinds)
 		case t != "*" && t != ">" && !isToken(t):
-			return fmt.Errorf("pattern %q of event kinds: the part %q may contain only a-z, 0-9, - and _", f.Kinds, t)
+			return fmt.Errorf("in the pattern %q, the part %q is neither a lower-case name nor a wildcard, which must stand alone between dots", f.Kinds, t)
 		}
 	}
 	for k := range severities() {

@@ -93,7 +93,7 @@ func New(f Fact, agent string, at time.Time, data any) (Event, error) {
 	if data != nil {
 		raw, err := json.Marshal(data)
 		if err != nil {
-			return Event{}, fmt.Errorf("cannot encode the data of event %s: %w", f.Kind, err)
+			return Event{}, fmt.Errorf("internal error (please report it as a bug): event %s is not published, because its data cannot be encoded as JSON: %w", f.Kind, err)
 		}
 		e.Data = raw
 	}

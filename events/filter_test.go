@@ -43,8 +43,8 @@ func TestFilterCheckNamesTheMistake(t *testing.T) {
 		"node..failed": "empty part",
 		".":            "empty part",
 		"node.>.x":     "> before its end",
-		"node.f*":      "may contain only",
-		"node. failed": "may contain only",
+		"node.f*":      "is neither a lower-case name nor a wildcard",
+		"node. failed": "is neither a lower-case name nor a wildcard",
 		"coffee.*":     "matches no kind",
 		"node":         "matches no kind",
 	} {

@@ -77,7 +77,7 @@ func EntryFrom(e events.Event) (Entry, error) {
 		return entry, fmt.Errorf("bug in the calling Go program: executor.EntryFrom needs an event of kind %s, not %s", events.JournalEntry, e.Kind())
 	}
 	if err := json.Unmarshal(e.Data, &entry); err != nil {
-		return entry, fmt.Errorf("cannot read an entry of a recovery's history from event %s: %w", e.ID, err)
+		return entry, fmt.Errorf("event %s cannot be read as an entry of a recovery's history, because its data has an unknown format, perhaps that of another version of Healer: %w", e.ID, err)
 	}
 	return entry, nil
 }

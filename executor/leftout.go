@@ -46,11 +46,11 @@ func Unverified(left []events.LeftOut) error {
 	}
 	why := make([]string, len(left))
 	for i, l := range left {
-		why[i] = l.Node + " was left out: " + l.Why
+		why[i] = l.Node + " was left out of it: " + l.Why
 	}
 	return &topology.Fault{
 		Code: left[0].Reason, Node: left[0].Node, Hint: left[0].Remedy,
-		Err: fmt.Errorf("the recovery could not be verified on every node: %w", errors.New(strings.Join(why, "; "))),
+		Err: fmt.Errorf("the recovery is not complete on every node: %w", errors.New(strings.Join(why, "; "))),
 	}
 }
 

@@ -214,13 +214,13 @@ func (r *run) observe(ctx context.Context, p planner.Plan) (StepState, Result, e
 	}
 	if next.ID != p.ID {
 		return "", Result{}, topology.Faultf(topology.Permanent, CodeWrongPlan,
-			"internal error: recovery %s of failed node %s was stopped, because its ID changed to %s while it ran; "+
+			"internal error: recovery %s of failed node %s was stopped, because planning it again gave a different recovery, %s; "+
 				"report a bug, with the output of `healer recovery show last`", p.ID, p.Node, next.ID)
 	}
 	if !next.Fenced && !newFences(p, next) {
 		return "", Result{}, topology.Faultf(topology.Transient, CodeNotFenced,
-			"the recovery cannot continue yet: Healer disabled the subscriptions to the failed node %s, "+
-				"but one is enabled again or its apply worker has not exited; leave them disabled", p.Node)
+			"the recovery is waiting until no subscription to the failed node %s has an apply worker; "+
+				"Healer has disabled those subscriptions and tries again by itself, so do not enable them", p.Node)
 	}
 	r.mu.Lock()
 	r.next = &next

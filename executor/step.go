@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -61,7 +62,7 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	}
 	done, evidence, err := h.Check(ctx, p, s)
 	if err != nil {
-		return "", Result{}, fmt.Errorf("step %s was not started, because Healer cannot check whether it is already done: %w", s.Kind, err)
+		return "", Result{}, fmt.Errorf("cannot check whether the plan's step %q is still to be done: %w", s.Kind, err)
 	}
 	if done {
 		return StepAlready, Result{Evidence: evidence}, nil
@@ -86,12 +87,12 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	done, evidence, err = h.Check(ctx, p, s)
 	switch {
 	case err != nil:
-		return "", res, fmt.Errorf("step %s of Healer's plan ran, but Healer cannot check whether it took effect; running the plan again is safe: %w", s.Kind, err)
+		return "", res, fmt.Errorf("the plan's step %q has run, but its result cannot be checked; it is safe to repeat: %w", s.Kind, err)
 	case !done:
 		return "", res, &topology.Fault{
 			Class: topology.Transient, Code: CodeNotDone, Node: s.Node,
-			Err: fmt.Errorf("step %s reported no error, but a check afterwards shows that it did not take effect: %s; "+
-				"check whether something else changes the node's replication slots or subscriptions", s.Kind, evidence),
+			Err: fmt.Errorf("the plan's step %q reported no error, but did not take effect%s; "+
+				"check whether something else changes the node's replication slots or subscriptions", s.Kind, strings.TrimSuffix(": "+evidence, ": ")),
 		}
 	}
 	return StepDone, res, nil
@@ -239,7 +240,7 @@ func classifyFailure(parent, step context.Context, s planner.Step, last error) (
 	case step.Err() != nil && codeOf(last) != CodeNodeLost:
 		return StepFailed, &topology.Fault{
 			Class: topology.Transient, Code: CodeDeadline, Node: s.Node, Hint: hintOf(last),
-			Err: fmt.Errorf("step %s timed out: %w", s.Kind, last),
+			Err: fmt.Errorf("the plan's step %q timed out after repeated attempts; the last error was: %w", s.Kind, last),
 		}
 	default:
 		return StepFailed, last

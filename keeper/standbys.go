@@ -73,7 +73,7 @@ func (l *historySlotLoop) makeFailoverSlots(ctx context.Context, slots []string)
 	defer cancel()
 	for _, slot := range slots {
 		if err := l.store.SetFailover(ctx, slot); err != nil {
-			return fmt.Errorf("cannot set failover = true on replication slot %s, so standbys do not synchronize it: %w", slot, err)
+			return fmt.Errorf("cannot set failover = true on replication slot %s, so standbys do not synchronize it yet (the agent tries again): %w", slot, err)
 		}
 	}
 	l.k.log.Info("standbys may now synchronize the slots", "node", l.k.node, "slots", slots)

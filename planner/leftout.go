@@ -51,7 +51,7 @@ func (p Plan) whyLeftOut(n topology.NodeState, obs topology.Observation) (reason
 		return NotAsked, n.Name + " is behind too, but the command was limited to another node",
 			"to heal all nodes: healer recovery run --failed " + p.Node
 	case !n.Reachable:
-		return NodeUnreachable, fmt.Sprintf("%s has not been declared failed, but cannot be queried (%s): it will be healed once it answers", n.Name, n.Problem),
+		return NodeUnreachable, fmt.Sprintf("%s has not been declared failed, and will be healed once it answers; it cannot be queried now: %s", n.Name, n.Problem),
 			"see " + n.Name + " in: healer status"
 	case n.InRecovery && p.isStandbyOfSurvivor(n, obs):
 		return "", "", ""

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/postgres/session"
 	"healer/topology"
 )
 
@@ -89,14 +90,18 @@ func Wrap(node string, err error) error {
 		if pg.Code == "42501" && slices.Contains([]string{"check_enable_rls", "ExecWithCheckOptions"}, pg.Routine) {
 			r.hint = "row security applies to Healer's role on this table: ALTER ROLE ... BYPASSRLS, as `healer doctor` prints it"
 		}
+		if pg.Code == "55000" && pg.Routine == "error_commit_ts_disabled" {
+			r.hint = "set track_commit_timestamp = on, and restart the server"
+		}
 		return &topology.Fault{Class: r.class, Code: pg.Code, Node: node, Hint: r.hint, Err: err}
 	case errors.Is(err, context.Canceled):
 		return err
 	case connectionLost(err):
-		return &topology.Fault{
-			Class: topology.Transient, Code: "network", Node: node,
-			Hint: "check that the server runs and can be reached", Err: err,
+		hint := "check that the server runs and can be reached"
+		if errors.Is(err, session.ErrOtherRole) {
+			hint = "point the dsn at the primary, or promote this standby"
 		}
+		return &topology.Fault{Class: topology.Transient, Code: "network", Node: node, Hint: hint, Err: err}
 	case errors.Is(err, context.DeadlineExceeded):
 		return err
 	default:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -39,6 +40,18 @@ func TestWrapClassifiesServerErrors(t *testing.T) {
 	for code, r := range states() {
 		if r.class == topology.Permanent && r.hint == "" && code != "22023" {
 			t.Errorf("%s: a permanent error needs a remedy", code)
+		}
+	}
+}
+
+func TestWrapAdvisesWhatFitsTheCause(t *testing.T) {
+	for want, cause := range map[string]error{
+		"track_commit_timestamp": &pgconn.PgError{Code: "55000", Routine: "error_commit_ts_disabled"},
+		"wal_level":              &pgconn.PgError{Code: "55000", Routine: "CheckLogicalDecodingRequirements"},
+		"can be reached":         io.ErrUnexpectedEOF,
+	} {
+		if _, hint := topology.Explained(Wrap("n1", cause)); !strings.Contains(hint, want) {
+			t.Errorf("%#v: the hint is %q, want one about %s", cause, hint, want)
 		}
 	}
 }

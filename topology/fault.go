@@ -53,7 +53,7 @@ func (f *Fault) Error() string {
 	if f.Err != nil {
 		msg = f.Err.Error()
 	}
-	if f.Node != "" {
+	if f.Node != "" && !strings.HasPrefix(msg, f.Node+": ") { // its cause may name the node already
 		msg = f.Node + ": " + msg
 	}
 	if hint := " (" + f.Hint + ")"; f.Hint != "" && !strings.HasSuffix(msg, hint) { // a Fault may pass on the hint of its cause

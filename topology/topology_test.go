@@ -115,6 +115,15 @@ func TestFault(t *testing.T) {
 	}
 }
 
+func TestFaultNamesItsNodeOnce(t *testing.T) {
+	cause := &topology.Fault{Node: "n1", Err: io.EOF}
+	for node, want := range map[string]string{"n1": "n1: EOF", "n2": "n2: n1: EOF", "n": "n: n1: EOF"} {
+		if got := (&topology.Fault{Node: node, Err: cause}).Error(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 func TestFaultShowsItsCausesHintOnce(t *testing.T) {
 	cause := &topology.Fault{Hint: "wait", Err: io.EOF}
 	if got := (&topology.Fault{Node: "n1", Hint: cause.Hint, Err: cause}).Error(); got != "n1: EOF (wait)" {

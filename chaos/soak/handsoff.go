@@ -38,7 +38,7 @@ func (r *run) awaitTriggers(ctx context.Context) error {
 	return localcluster.Await(ctx, r.telling(func(ctx context.Context) error {
 		for _, n := range r.nodes() {
 			if active, err := localpg.Value[bool](ctx, n.On, `select healer_ddl.active()`); !active {
-				return errors.Join(fmt.Errorf("%s does not record its schema changes", n.Name), err)
+				return errors.Join(fmt.Errorf("the event triggers that replicate DDL did not become active on %s in time; see its agent's log", n.Name), err)
 			}
 		}
 		return nil

@@ -177,8 +177,8 @@ func (g *Gossip) Tell(ctx context.Context, member string, evidence []detector.Ev
 	targets := g.roster.others()
 	i := slices.IndexFunc(targets, func(a memberlist.Address) bool { return a.Name == member })
 	if i < 0 {
-		return fmt.Errorf("cannot contact the agent of %s: this agent does not know its address; "+
-			"check that it is running and that its `gossip` address can be reached", member)
+		return fmt.Errorf("cannot contact the agent of %s: it has not joined the other agents; "+
+			"check that the agent of %[1]s is running, and that its `gossip` address can be reached from this host", member)
 	}
 	sent := make(chan error, 1)
 	go func() { sent <- g.sendReliable(targets[i], b) }()

@@ -79,7 +79,7 @@ func decode(b []byte, limit int) (message, error) {
 	case len(b) == 0:
 		return m, fmt.Errorf("gossip message is empty")
 	case len(b) > limit:
-		return m, fmt.Errorf("ignored a message from another agent: it has %d bytes, and at most %d are allowed", len(b), limit)
+		return m, fmt.Errorf("ignored a gossip message of %d bytes, because at most %d are allowed; if this repeats, check that only Healer's agents send to this gossip port", len(b), limit)
 	case b[0] != wireVersion:
 		return m, fmt.Errorf("ignored a message from another agent: it uses protocol version %d, and this agent uses %d; "+
 			"run the same version of Healer on all nodes", b[0], wireVersion)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -114,8 +115,11 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 
 func openFault(o Options, err error) error {
 	hint := "make " + o.Dir + " a directory that the agent's user may write"
-	if errors.Is(err, outbox.ErrLocked) {
+	switch {
+	case errors.Is(err, outbox.ErrLocked):
 		hint = "stop the other agent, or give this one its own data directory"
+	case errors.Is(err, syscall.EIO):
+		hint = "check that disk; or move " + o.Dir + " away, which loses only events that were not sent yet"
 	}
 	return &topology.Fault{Code: "outbox_open", Node: o.Agent, Hint: hint, Err: err}
 }
@@ -156,9 +160,12 @@ func (b *Bus) refuse(m outbox.Message, err error) error {
 	if errors.Is(err, outbox.ErrClosed) {
 		return &topology.Fault{Code: "bus_closed", Err: err}
 	}
-	f := &topology.Fault{Class: topology.Transient, Code: "outbox_write", Hint: "free space on the disk of the agent's data directory", Err: err}
-	if errors.Is(err, outbox.ErrFull) {
-		f.Code, f.Hint = "outbox_full", "bring NATS back: `healer status` shows what is missing"
+	f := &topology.Fault{Class: topology.Transient, Code: "outbox_write", Hint: "check the disk of the agent's data directory: it may be full", Err: err}
+	switch {
+	case errors.Is(err, outbox.ErrFull):
+		f.Code, f.Hint = "outbox_full", "bring NATS back, see `healer status`; until then new events may be lost, but replication and recoveries go on"
+	case errors.Is(err, outbox.ErrTooLarge):
+		f.Hint = "please report this as a bug"
 	}
 	b.refused.Add(1)
 	b.sender.sendUnkept(m)

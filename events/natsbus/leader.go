@@ -20,5 +20,5 @@ func (c *Client) Leader(ctx context.Context) (string, error) {
 	if info := st.CachedInfo().Cluster; info != nil && info.Leader != "" {
 		return info.Leader, nil
 	}
-	return "", errors.New("the NATS stream that stores Healer's events has no leader: a majority of its NATS servers must be running and connected")
+	return "", errors.New("the NATS stream that stores Healer's events has no leader: start a majority of the NATS servers, which by default run inside the agents")
 }

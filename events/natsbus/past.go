@@ -81,9 +81,9 @@ func (p *pastReader) run(ctx context.Context, past <-chan item, failed <-chan er
 			}
 		case <-idle.C:
 			return &topology.Fault{
-				Class: topology.Transient, Code: "stream_silent", Hint: "try again in a moment; if this persists, the stream has no leader or this host cannot reach it: " +
-					"start the other agents, and check that this host can connect to the nats addresses in the configuration file",
-				Err: fmt.Errorf("stream %s cannot be read: %w", p.stream, explain(last)),
+				Class: topology.Transient, Code: "stream_silent", Hint: "if this persists, start a majority of the NATS servers, which by default run inside the agents, " +
+					"and check that this host can reach the nats addresses in the configuration file",
+				Err: fmt.Errorf("past events cannot be read from stream %s: %w", p.stream, explain(last)),
 			}
 		case <-ctx.Done():
 			return context.Cause(ctx)

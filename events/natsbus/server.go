@@ -228,7 +228,7 @@ func (o ServerOptions) serverOptions(auth *authenticator) (*server.Options, erro
 	}
 	for _, r := range o.Routes {
 		if _, _, err := splitAddress(r); err != nil {
-			return nil, o.fault("nats_address", "correct nats.cluster of the other nodes", err)
+			return nil, o.fault("nats_address", "in this host's configuration file, correct that node's nats.cluster address", err)
 		}
 		opts.Routes = append(opts.Routes, &url.URL{Scheme: "nats", Host: r, User: login})
 	}
@@ -298,8 +298,8 @@ func (o ServerOptions) checkStore() error {
 // late says that ctx ended before the server was ready.
 func (o ServerOptions) late(ctx context.Context) error {
 	return &topology.Fault{
-		Class: topology.Transient, Code: "nats_start", Node: o.Node, Hint: "start it again with a longer timeout",
-		Err: fmt.Errorf("NATS server is not ready yet: %w", context.Cause(ctx)),
+		Class: topology.Transient, Code: "nats_start", Node: o.Node, Hint: "start the agent again",
+		Err: fmt.Errorf("the start of the embedded NATS server was interrupted: %w", context.Cause(ctx)),
 	}
 }
 

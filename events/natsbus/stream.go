@@ -151,7 +151,7 @@ func (s *stream) ensure(ctx context.Context) (int, error) {
 	info := st.CachedInfo()
 	have := info.Config
 	if !slices.Contains(have.Subjects, s.want.Subjects[0]) {
-		return 0, fmt.Errorf("NATS stream %s belongs to another cluster: it has the subjects %v; rename the cluster, or remove the stream", s.name, have.Subjects)
+		return 0, fmt.Errorf("NATS stream %s is already used by a cluster with a similar name, for the subjects %v: choose another name for `cluster` in this configuration file, or delete the stream if its events are no longer needed", s.name, have.Subjects)
 	}
 	if info.Cluster != nil && info.Cluster.Leader == "" {
 		return have.Replicas, fmt.Errorf("NATS stream %s, which stores Healer's events, currently has no leader: "+
@@ -200,8 +200,7 @@ func explain(err error) error {
 	case errors.Is(err, nats.ErrReconnectBufExceeded), errors.Is(err, nats.ErrDisconnected):
 		return errors.New("not connected to NATS")
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, nats.ErrNoResponders):
-		return fmt.Errorf("NATS JetStream, which stores Healer's events, does not answer; "+
-			"check that a majority of the NATS servers are running and can reach each other: %w", err)
+		return fmt.Errorf("NATS JetStream does not answer, probably because fewer than a majority of its servers are connected: %w", err)
 	case errors.Is(err, jetstream.ErrJetStreamNotEnabled), errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):
 		return fmt.Errorf("the NATS server has no JetStream; enable it, or use the embedded server: %w", err)
 	}

@@ -2,7 +2,9 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -137,7 +139,7 @@ func (c *controller) Maintenance(ctx context.Context, r api.MaintenanceRequest) 
 	}
 	set, err := c.control.Set(e, now)
 	if err != nil {
-		return control.Entry{}, commandFault("not_saved", "correct the request, or check that the agent can write to its data directory", "%w", err)
+		return control.Entry{}, notSaved(err)
 	}
 	if !r.End {
 		c.role.awaitMoved(ctx, r.Node)
@@ -161,4 +163,13 @@ func (c *controller) awaitUpgradable(ctx context.Context, node string) {
 			return
 		}
 	}
+}
+
+// notSaved is the Fault for a command that the agent could not store. The error of an invalid command contains its own remedy.
+func notSaved(err error) error {
+	hint := "correct the request"
+	if _, ofFile := errors.AsType[*fs.PathError](err); ofFile {
+		hint = "check that the agent can write to its data directory"
+	}
+	return commandFault("not_saved", hint, "%w", err)
 }

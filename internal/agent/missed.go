@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"healer/internal/data/compare/rowsync"
@@ -242,8 +243,8 @@ func (m *missed) removePlaceholders(ctx context.Context) (failed error) {
 			Deleted: []bykey.Deletion{{Holder: m.provider, Author: m.provider, At: m.lacked}},
 		})
 		if err != nil {
-			failed = errors.Join(failed, fmt.Errorf("table %s on %s still has a temporary row that Healer inserted to unblock an apply worker, "+
-				"because deleting it again failed (healer verify shows the row): %w", row.TableName, m.node, err))
+			failed = errors.Join(failed, fmt.Errorf("table %s on %s still has a temporary row with key (%s) that Healer inserted to unblock an apply worker: "+
+				"delete it on that node alone (docs/troubleshooting.md#changing-a-row-on-one-node). Healer's own DELETE failed: %w", row.TableName, m.node, strings.Join(row.Key, ", "), err))
 		}
 	}
 	return failed

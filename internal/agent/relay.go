@@ -78,8 +78,8 @@ func (s *scheduler) checkNoNewLoss(planned planner.World, p planner.Plan) error 
 		slices.ContainsFunc(p.Survivors, now.Fenced) ||
 		slices.ContainsFunc(p.Relays, func(l planner.RelayedLink) bool { return !now.MayRelay(l.Direction()) })
 	if s.table.Yields(schedule.RelayRound, schedule.NewNodeLoss, loss, now.Now) {
-		return errors.New("the workaround for a broken subscription, which passes its changes through a third node, is paused, " +
-			"because Healer must first handle a node that has just failed or changed state: see healer status")
+		return errors.New("a node has just failed or changed state, so Healer handles that first, " +
+			"and resumes forwarding the changes of a broken subscription afterwards")
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ func (c *controller) Steer(_ context.Context, verb api.Verb, r api.SteerRequest)
 		}
 		last, err = c.control.Set(e, now)
 		if err != nil {
-			return control.Entry{}, "", commandFault("not_saved", "correct the request, or check that the agent can write to its data directory", "%w", err)
+			return control.Entry{}, "", notSaved(err)
 		}
 	}
 	return last, out.answer, nil

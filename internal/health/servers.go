@@ -56,8 +56,8 @@ func unlimitedWAL(f Facts, n topology.NodeState) []Finding {
 	}
 	return []Finding{{
 		Node: n.Name, Code: "wal_unlimited", Severity: Warning,
-		Detail: "if another node stays down, retained WAL can fill the disk: no limit is set, and the agent cannot measure the free space for pg_wal: " + why,
-		Remedy: "set slots.max_bytes to half of the free space on that disk, or give the agent access to the disk: docs/nodes.md#a-long-absence",
+		Detail: "retained WAL has no limit, and can fill the disk if another node stays down. The agent would derive one from the free space for pg_wal, but cannot measure that: " + why,
+		Remedy: "correct that, or set slots.max_bytes to half of the free space on that disk: docs/nodes.md#a-long-absence",
 	}}
 }
 

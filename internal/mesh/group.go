@@ -80,7 +80,7 @@ func (g *Group) UnknownProvider() error {
 		for _, to := range g.Nodes {
 			if sub, unknown := to.UnknownTo(from.Name); unknown {
 				return topology.Faultf(topology.Transient, topology.FindingLinkUnknown,
-					"cannot tell yet whether subscription %s on %s connects to %s; if this persists, run healer doctor", sub.Name, to.Name, from.Name)
+					"cannot tell yet whether the publisher of subscription %s on %s is node %s, so Healer waits; if this persists, run healer doctor", sub.Name, to.Name, from.Name)
 			}
 		}
 	}

@@ -158,7 +158,7 @@ func (u Unreceived) awaitCopies(ctx context.Context, g *mesh.Group) error {
 			return err
 		}
 		if stuck, _ := progress.Take(copies, time.Now(), skipPatience); len(stuck) > 0 {
-			return fmt.Errorf("the initial table synchronization of %s from %s is stuck, although Healer has set it up to copy no rows: see the server log of %s", Names(stuck), u.From, u.To)
+			return fmt.Errorf("%[3]s cannot start replicating %[1]s from %[2]s, because the table synchronization worker does not finish: see the server log of %[3]s", Names(stuck), u.From, u.To)
 		}
 		if err := postgres.Pause(ctx, skipPoll); err != nil {
 			return err

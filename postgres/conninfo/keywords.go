@@ -127,7 +127,7 @@ func unknown(name string, secret bool) error {
 		return errTypographic
 	}
 	if secret || !regexp.MustCompile(`^[a-z][a-z0-9_.]{1,39}$`).MatchString(name) {
-		return errors.New("the connection string has a word that is not a libpq keyword: put a value with spaces in single quotes; in a URL, escape special characters, " +
+		return errors.New("the connection string has a stray word, which is not shown in case it is part of a password: put a value with spaces in single quotes; in a URL, escape special characters, " +
 			"such as @ as %40")
 	}
 	return fmt.Errorf("%q is not a libpq keyword: write a server setting as options='-c %s=...'", name, name)

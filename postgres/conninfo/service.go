@@ -28,7 +28,7 @@ func (p Params) FromService(name, file string) (Params, error) {
 		key, value, ok := strings.Cut(line, "=")
 		switch {
 		case !ok:
-			return nil, errors.New("a line in the service file is not of the form keyword=value")
+			return nil, errors.New("in the service file (pg_service.conf), a line of this service is not of the form keyword=value")
 		case key == "service":
 			return nil, errors.New("the service refers to another service, which libpq does not allow")
 		case !known(key):

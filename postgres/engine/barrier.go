@@ -158,7 +158,7 @@ func (e *Engine) awaitApplied(ctx context.Context, p awaitedLink, lsn topology.L
 func disabled(d Dialect, node, subscription string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "subscription_disabled", Node: node,
-		Hint: "on " + node + ": " + d.Enable(subscription),
-		Err:  fmt.Errorf("subscription %q was disabled, but not by Healer", subscription),
+		Hint: "unless a rebuild is running, enable it on " + node + ": " + d.Enable(subscription),
+		Err:  fmt.Errorf("subscription %q is disabled, by an operator or for a rebuild of this node", subscription),
 	}
 }

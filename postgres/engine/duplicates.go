@@ -87,7 +87,7 @@ func (e *Engine) MarkDuplicates(ctx context.Context, node string, made, removed 
 	for _, d := range made {
 		name, fits := mark.Duplicate(s.Database(), d)
 		if !fits {
-			return topology.Faultf(topology.Permanent, "duplicate_undecided", "%s, and their key values are too long for Healer to resolve this duplicate: change or delete one of the rows by hand (docs/troubleshooting.md#changing-a-row-on-one-node)", d)
+			return topology.Faultf(topology.Permanent, "duplicate_undecided", "%s, and their primary keys are too long for Healer to resolve this duplicate: change or delete one of the rows by hand (docs/troubleshooting.md#changing-a-row-on-one-node)", d)
 		}
 		wanted = append(wanted, name)
 	}

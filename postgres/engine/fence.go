@@ -222,8 +222,8 @@ func (e *Engine) Unfence(ctx context.Context, node string, fence topology.Fence)
 	}
 	m, ok := mark.ParseFence(s.Database(), fence.Mark)
 	if !ok {
-		return topology.Faultf(topology.Permanent, "bad_mark", "%s: internal error: cannot enable subscription %q again, because Healer's record of disabling it, replication origin %q, "+
-			"has an invalid name for database %s (please report this as a bug)", node, fence.Subscription, fence.Mark, s.Database())
+		return topology.Faultf(topology.Permanent, "bad_mark", "%s: internal error: cannot enable subscription %q again, because replication origin %q, which marks it as disabled by Healer, "+
+			"is not named as expected in database %s (please report this as a bug)", node, fence.Subscription, fence.Mark, s.Database())
 	}
 	t, err := e.dialectOf(ctx, s)
 	if err != nil {

@@ -189,7 +189,7 @@ func (e *Engine) sets(ctx context.Context, source, target, lost string) ([]strin
 	if len(out) > 0 {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "no_publication", Node: source,
-			Hint: "add the table to the same replication set on every node; if " + target + " lacks earlier changes to the table, rebuild it",
+			Hint: "add the table to the same replication set on every node; if " + target + " lacks earlier changes to the table, as healer verify shows, rebuild that node",
 			Err:  fmt.Errorf("this node cannot supply the changes of failed node %s that %s has missed, because table %v is in none of this node's replication sets %q", lost, target, out[0].TableName, from.Publications),
 		}
 	}

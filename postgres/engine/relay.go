@@ -48,7 +48,7 @@ func endRelayForFence(ctx context.Context, tx postgres.Tx, s *postgres.Server, s
 		return err
 	}
 	if !idle {
-		return topology.Faultf(topology.Transient, "lock_held", "%s: cannot begin the recovery of %s yet, because Healer is still passing changes of %[2]s to this node through a third node: try again when that has ended", s.Name(), m.Provider)
+		return topology.Faultf(topology.Transient, "lock_held", "%s: cannot begin the recovery of %s yet, because an agent is still applying changes of %[2]s here, for a subscription that broke earlier: try again in a moment", s.Name(), m.Provider)
 	}
 	to, err := topology.ParseLSN(progress)
 	if err != nil || to <= m.From {

@@ -190,7 +190,7 @@ func notOurs(node, name, verb string) error {
 func slotLost(node, name string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "slot_lost", Node: node,
-		Hint: "raise max_slot_wal_keep_size (-1 means no limit); the node for which the slot retained WAL needs a rebuild",
+		Hint: "healer status shows which node needed that WAL, and how to rebuild it; to prevent this, raise max_slot_wal_keep_size or set it to -1",
 		Err:  fmt.Errorf("the WAL that replication slot %q needs has been removed", name),
 	}
 }

@@ -147,7 +147,7 @@ func abandonTakeover(ctx context.Context, tx postgres.Tx, s *postgres.Server, su
 // unreplayableSQL selects the reason, if any, why a subscription's worker does more than apply the provider's local
 // committed transactions.
 const unreplayableSQL = `SELECT to_jsonb(coalesce((SELECT CASE
-	WHEN s.subtwophasestate = 'e' THEN 'it has two_phase'
+	WHEN s.subtwophasestate = 'e' THEN 'it has two_phase = true'
 	WHEN s.suborigin <> 'none' THEN 'it has origin = any'
 	WHEN s.subskiplsn <> '0/0' THEN 'it is about to skip a transaction'
 	WHEN EXISTS (SELECT FROM pg_subscription_rel r WHERE r.srsubid = s.oid AND r.srsubstate <> 'r') THEN 'it is still copying tables'
@@ -166,7 +166,7 @@ func (e *Engine) Replayable(ctx context.Context, node string, sub topology.Subsc
 	if why != "" {
 		return nil, &topology.Fault{
 			Code: "apply_fails", Node: node,
-			Hint: "delete the conflicting row on " + node + " alone, because a plain DELETE would reach all nodes: docs/troubleshooting.md#changing-a-row-on-one-node",
+			Hint: "the server log names the conflicting row; delete it on " + node + " alone, as in docs/troubleshooting.md#changing-a-row-on-one-node, since a plain DELETE would reach all nodes",
 			Err:  fmt.Errorf("cannot resolve duplicates for subscription %q, because %s", sub.Name, why),
 		}
 	}

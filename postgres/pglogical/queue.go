@@ -30,7 +30,7 @@ func (Dialect) Command(row map[string]string, sets []string) engine.Command {
 	case queuedSQL:
 		return engine.Command{
 			Stop: fmt.Sprintf("it runs, as role %s: %s", row["role"], engine.StatementOf(row["message"])),
-			By:   "run that statement without its row changes, which the recovery replays",
+			By:   "run that statement, but leave out any INSERT, UPDATE or DELETE in it, because the recovery replays those",
 		}
 	case queuedTableSync:
 		return engine.Command{

@@ -166,7 +166,7 @@ func (s *probing) identify(ctx context.Context) (id topology.Identity, pid uint3
 	}
 	text := string(bytes.Join(row, []byte(" ")))
 	if _, err := fmt.Sscan(text, &id.SystemID, &id.Timeline, &id.StartedAt, &pid); err != nil {
-		return id, 0, fmt.Errorf("the health check cannot parse %q as the server's system identifier, timeline, start time and backend PID: %w", text, err)
+		return id, 0, fmt.Errorf("the health check expected four numbers from the server, but got %q: check that the dsn points to a PostgreSQL server", text)
 	}
 	return id, pid, nil
 }
@@ -198,7 +198,7 @@ func (s *probing) Ping(ctx context.Context) error {
 	}
 	id, _, err := s.identify(ctx)
 	if err == nil && id != s.id {
-		err = fmt.Errorf("the server was restarted, or a different server now answers: %w", io.EOF)
+		err = fmt.Errorf("the PostgreSQL server behind the connection pooler was restarted or replaced, so the health check connects again (%w)", io.EOF)
 	}
 	if err != nil {
 		return s.of.classify(err)

@@ -166,7 +166,7 @@ func TestFiles(t *testing.T) {
 	}
 	for dsn, want := range map[string]string{
 		"service=none":                              "not defined in the service file",
-		"service=mesh servicefile=/no/s3cret":       "service file cannot be read: no such file",
+		"service=mesh servicefile=/no/s3cret":       "cannot be opened: no such file",
 		"host=h dbname=a sslrootcert=/no/s3cret":    "file given as sslrootcert cannot be read",
 		"host=h sslmode=require sslcert=/no/s3cret": "sslkey",
 	} {

@@ -74,8 +74,9 @@ func ambiguous(r reading, o id, other string) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "origin_ambiguous", Node: r.Node,
-		Err:  fmt.Errorf("cannot tell which node wrote a transaction, because origin ID %d is ambiguous: it stands for replication origin %q, and also for %s", o.ID, o.Name, other),
-		Hint: "drop the replication origin with that ID, or rename the Spock node, whose ID is a hash of its name",
+		Err: fmt.Errorf("cannot tell which node wrote a transaction, because origin ID %d is ambiguous: it stands for replication origin %q, and also for %s", o.ID, o.Name, other),
+		Hint: fmt.Sprintf("if the entry of pg_replication_origin with roident %d is unused, drop it; "+
+			"otherwise recreate the node that has this node_id in spock.node under another name, because the ID is a hash of the name", o.ID),
 	}
 }
 

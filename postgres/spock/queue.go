@@ -51,7 +51,7 @@ func (Dialect) Command(row map[string]string, sets []string) engine.Command {
 		sql := engine.StatementOf(row["message"])
 		return engine.Command{
 			Stop: fmt.Sprintf("it runs, as role %s: %s", row["role"], sql),
-			By:   "run that statement with spock.enable_ddl_replication off and without its row changes, which the recovery replays",
+			By:   "run that statement with spock.enable_ddl_replication off, but leave out any INSERT, UPDATE or DELETE in it, because the recovery replays those",
 			Paste: "SET spock.enable_ddl_replication = off; SET ROLE " + postgres.Ident(row["role"]) + "; " +
 				strings.TrimRight(sql, "; \n\t") + "; RESET ROLE",
 			Defines: defines(sql),

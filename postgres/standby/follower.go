@@ -133,7 +133,7 @@ func (s *session) step(ctx context.Context) (time.Duration, error) {
 	}
 	switch primary, found := s.primary(ctx); {
 	case found && primary.System != here.System:
-		return 0, errors.New("this standby and the server in the node's dsn have different system identifiers, so that server is not its primary: correct the dsn")
+		return 0, errors.New("the node's dsn does not point to this standby's primary, because the two servers have different system identifiers: correct the dsn in the configuration file")
 	case found && primary.Started == here.Started:
 		return 0, s.handOver(ctx, primary)
 	case !here.Standby && time.Since(s.promoted) > takeOverWithin:

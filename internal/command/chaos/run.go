@@ -137,7 +137,7 @@ func (f runFlags) run(cmd *cobra.Command, c *config.Config, s *scenario.Scenario
 	}, s)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return fmt.Errorf("the chaos run was interrupted, and not every fault was undone that it had injected on purpose; undo those by hand: %w", err)
+		return fmt.Errorf("the chaos run was interrupted, and could not undo all the faults that it had injected; undo these by hand: %w", err)
 	case ctx.Err() != nil:
 		return interrupted()
 	}

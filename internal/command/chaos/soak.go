@@ -191,14 +191,20 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 func (f soakFlags) keys(d *scenario.Drawing) (errs []error) {
 	if f.writers != bothWriters {
 		d.Writers = f.writers
-		if !f.primary || f.writers != "all" && f.writers != "primary" {
-			errs = append(errs, fmt.Errorf("--writers %q: this flag needs --primary, and takes \"all\", \"primary\", or \"both\" to alternate between the two", f.writers))
+		switch {
+		case f.writers != "all" && f.writers != "primary":
+			errs = append(errs, fmt.Errorf("--writers %q: use \"all\", \"primary\", or \"both\" to alternate between the two", f.writers))
+		case !f.primary:
+			errs = append(errs, fmt.Errorf("--writers %q needs the flag --primary", f.writers))
 		}
 	}
 	if commit := config.Commit(f.commit); commit != config.CommitLocal {
 		d.Commit = f.commit
-		if !f.primary || commit != config.CommitQuorum {
-			errs = append(errs, fmt.Errorf("--commit %q: the value must be local or quorum, and quorum requires --primary", f.commit))
+		switch {
+		case commit != config.CommitQuorum:
+			errs = append(errs, fmt.Errorf("--commit %q: the value must be local or quorum", f.commit))
+		case !f.primary:
+			errs = append(errs, fmt.Errorf("--commit %q needs the flag --primary", f.commit))
 		}
 	}
 	return errs
@@ -290,7 +296,7 @@ func (f soakFlags) run(cmd *cobra.Command, d scenario.Drawing) error {
 	case f.overlaps && t.NeedPerson > 0:
 		return violated("%d of %d runs needed a person; see %s", t.NeedPerson, t.Runs, f.keep)
 	case t.Troubled > 0:
-		return fmt.Errorf("%d of %d test runs ended with an error, so they neither passed nor failed; see %s", t.Troubled, t.Runs, f.keep)
+		return fmt.Errorf("%d of %d test runs ended with an error, so they neither passed nor failed; their logs are in directory %s", t.Troubled, t.Runs, f.keep)
 	}
 	if f.output == "table" {
 		fmt.Fprintf(cmd.OutOrStdout(), "%d runs, no violation\n", t.Runs)

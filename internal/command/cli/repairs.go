@@ -85,7 +85,7 @@ func approveHere(ctx context.Context, client *http.Client, addr string, r api.St
 	}
 	if err != nil {
 		return api.Controlled{}, &topology.Fault{
-			Code: notHere, Err: err, Hint: "run it on the host of an agent, as root or as the agent's user; or set `api.token_file` for all agents",
+			Code: notHere, Err: err, Hint: "run this command on the host of a running agent, as root or as the agent's user; to approve from any host, set `api.token_file` for all agents",
 		}
 	}
 	return api.Controlled{Agent: known.Agent, Entry: repairs.ApprovalOf(known.Held[i], time.Now()), DryRun: r.DryRun, Said: repairs.Approved}, nil

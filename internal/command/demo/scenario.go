@@ -34,7 +34,7 @@ func (r *run) steps() []step {
 		{"ready", "wait until the agents agree and every recovery slot is in place", 2 * time.Minute, r.awaitReady},
 		{"workload", "write on every node", time.Minute, r.startWorkload},
 		{"gap", fmt.Sprintf("cut the link %s → %s and write %d rows on %s", kill, late, o.Rows, kill), 10 * time.Minute, r.makeGap},
-		{"share", fmt.Sprintf("let %s change rows of %s that %s has not got", ahead, kill, late), time.Minute, r.share},
+		{"share", fmt.Sprintf("let %s change rows that %s wrote and %s has not received", ahead, kill, late), time.Minute, r.share},
 		{"kill", fmt.Sprintf("SIGKILL the server and the agent of %s", kill), time.Minute, r.kill},
 		{"detect", "wait for node.failed", time.Minute, r.awaitFailed},
 		{"heal", "wait for recovery.verified", 5 * time.Minute, r.awaitVerified},
@@ -54,12 +54,12 @@ func (r *run) story(ctx context.Context) error {
 	for _, s := range r.steps() {
 		begin := time.Now()
 		r.view.Show(show.Step{At: r.now(), Name: s.name, What: s.says})
-		step, cancel := context.WithTimeoutCause(ctx, s.limit, fmt.Errorf("a step of the demo took longer than %s", s.limit))
+		step, cancel := context.WithTimeoutCause(ctx, s.limit, fmt.Errorf("it took longer than %s", s.limit))
 		said, err := s.do(step)
 		cancel()
 		end := show.Step{At: r.now(), Name: s.name, What: said, Ended: true, Took: time.Since(begin)}
 		if err != nil {
-			end.Err = fmt.Errorf("the demo could not %s: %w", s.says, err)
+			end.Err = fmt.Errorf("the demo's step %q failed: %w", s.says, err)
 		}
 		r.view.Show(end)
 		if err != nil {

@@ -51,7 +51,7 @@ func (o options) run(cmd *cobra.Command) error {
 	}
 	s, err := postgres.Open("copy", o.dsn)
 	if err != nil {
-		return cli.Usage(cmd, err)
+		return cli.Usage(cmd, fmt.Errorf("--dsn: %w", errors.Unwrap(err))) // the copy is not a node
 	}
 	defer s.Close()
 	w, err := plan(cmd.Context(), s)

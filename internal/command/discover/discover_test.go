@@ -173,7 +173,7 @@ func initOf(t *testing.T, engine string) {
 		t.Fatal(err)
 	}
 	code, out, say = healer(t, "init", "--dsn", mesh.Node("oslo").DSN(), "--dry-run")
-	if code != 0 || !strings.Contains(out+say, "receives changes of every origin") || !strings.Contains(out+say, "forward_origins := '{}'") {
+	if code != 0 || !strings.Contains(out+say, "does not count, because it also receives changes that its publisher got from other nodes") || !strings.Contains(out+say, "forward_origins := '{}'") {
 		t.Errorf("exit code %d\n%s%s", code, out, say)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"healer/postgres/conninfo"
 	"healer/postgres/links"
+	"healer/topology"
 )
 
 // settle decides which server each subscription reads from. Matching catalogs at both ends count
@@ -25,7 +26,10 @@ func (w *walk) settle(ctx context.Context) error {
 				continue
 			}
 			if l.err == nil && l.local() && !l.from.has(l.Slot) {
-				l.err = fmt.Errorf("the subscription connects to a local address, which from this host probably leads to the wrong server: that server has no replication slot %q", l.Slot)
+				l.err = &topology.Fault{
+					Hint: "change the subscription's host to an address that means the same server on every host, with ALTER SUBSCRIPTION ... CONNECTION",
+					Err:  fmt.Errorf("from this host, that local address leads to a different server, which has no replication slot %q", l.Slot),
+				}
 			}
 			if l.err != nil {
 				return w.unreached(n, l.subscription, l.dsn, l.err)

@@ -137,7 +137,7 @@ func (w *walk) follow(ctx context.Context, n *node) error {
 			if n.engine() != config.EngineNative {
 				mend = "create it again with forward_origins := '{}'"
 			}
-			w.note("subscription %s on %s receives changes of every origin, so it does not belong to a mesh (if it should: %s)", sub.Name, n.where(), mend)
+			w.note("subscription %s on %s does not count, because it also receives changes that its publisher got from other nodes (to make it count: %s)", sub.Name, n.where(), mend)
 			continue
 		}
 		info, err := conninfo.ParseStored(sub.ConnInfo)

@@ -123,7 +123,7 @@ func TestNotes(t *testing.T) {
 		{"every origin", meshOf("a", "b").change("a", func(s *server) {
 			from(s, "all", "host=x dbname=app")
 			s.Subscriptions[1].Origin = "any"
-		}), `subscription all on a:5432/app receives changes of every origin`, 2},
+		}), `subscription all on a:5432/app does not count, because it also receives changes that its publisher got from other nodes`, 2},
 		{"a reader outside", meshOf("a", "b").change("b", func(s *server) {
 			s.Slots = append(s.Slots, slot{Name: "warehouse", Application: "dw", Client: "10.0.0.9"}, slot{Name: "spock_app_recovery_b_a"})
 		}), "slot warehouse on b:5432/app does not belong to any node in the configuration file, but dw at 10.0.0.9", 2},

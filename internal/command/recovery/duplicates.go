@@ -166,5 +166,5 @@ func unanswered(all []foreseen) error {
 	if at := slices.IndexFunc(open, func(f foreseen) bool { return f.Outcome == outcomeAsk }); at >= 0 {
 		hint = duplicate.KeepBoth + duplicate.OrChoose(open[at].Nodes[0]) + ", with --table for one table"
 	}
-	return &topology.Fault{Code: "duplicate_undecided", Hint: hint, Err: fmt.Errorf("%d pairs of rows from different nodes have the same unique value, and are still unresolved", len(open))}
+	return &topology.Fault{Code: "duplicate_undecided", Hint: hint, Err: fmt.Errorf("%d unique violations between rows that different nodes wrote are still unresolved; healer link heal --dry-run lists the rows", len(open))}
 }

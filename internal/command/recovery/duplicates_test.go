@@ -156,7 +156,7 @@ func childrenThatDiffer(l *lab) {
 		"n1: INSERT INTO users VALUES (1, 'a'); INSERT INTO orders VALUES (1, 1, 1, 'hat')",
 		"n2: INSERT INTO users VALUES (2, 'a'); INSERT INTO orders VALUES (2, 2, 1, 'shoe')",
 	)
-	const why = "two rows would have the same value of (u, number), and they differ in item"
+	const why = "two of its rows would have the same value of (u, number), and they differ in item"
 	l.healer(1, "link heal --yes", why)
 	l.healer(1, "link heal --keep n1 --dry-run", why)
 	l.commit("n1: UPDATE orders SET number = 2 WHERE id = 1")

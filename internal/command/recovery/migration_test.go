@@ -71,7 +71,7 @@ func TestRemediesOfMigrations(t *testing.T) {
 	l.script(again+`; DROP TABLE gone`, "n2")
 	l.healer(1, recoverN1, "schema_mismatch", "n2 has no table public.gone", "finish it on both")
 	l.script(`DROP TABLE gone`, "n3")
-	l.paste(`this marker on n3: (.*'\))`, l.healer(1, recoverN1, "public.kv", `the name "v"`))
+	l.paste(`confirm that to Healer, on n3: (.*'\))`, l.healer(1, recoverN1, "public.kv", `the name "v"`))
 	l.healer(0, recoverN1, ": verified after", "2 of public.gone")
 	l.wantRows("kv", "(1,)")
 	l.wantRows("late", "(1)")

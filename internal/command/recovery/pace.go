@@ -44,7 +44,7 @@ func (m *cluster) pace(d *ran, journal executor.Recorder) *pace {
 			n, _ := d.obs.Node(node)
 			sub, ok := n.From(d.Plan.Node)
 			if !ok {
-				return 0, fmt.Errorf("%s has no subscription to %s", node, d.Plan.Node)
+				return 0, fmt.Errorf("cannot show the progress of the recovery on %s, which has no subscription to %s", node, d.Plan.Node)
 			}
 			return m.Engine.Progress(ctx, node, sub.Origin, false)
 		},

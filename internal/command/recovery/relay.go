@@ -47,7 +47,7 @@ func (m *cluster) healLink(ctx context.Context, o order, d *ran, say io.Writer) 
 	for _, l := range d.Relays {
 		if res := out.Relayed[l.Direction()]; res.Ended && l.Carry && !res.Connected {
 			left = append(left, topology.Flow{Provider: l.Provider, Subscriber: l.Target, State: topology.FlowFailing, Cause: topology.Cause{
-				Kind: topology.CauseNoRoute, Detail: fmt.Sprintf("%s has caught up through %s, but still cannot connect to %s", l.Target, l.Source, l.Provider),
+				Kind: topology.CauseNoRoute, Detail: fmt.Sprintf("%s cannot connect to %s; it has received the changes made so far from %s instead", l.Target, l.Provider, l.Source),
 				Remedy: "restore the network connection; with links.heal: auto, the agents relay the changes until then",
 			}})
 		}

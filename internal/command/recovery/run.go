@@ -282,7 +282,7 @@ func (d *ran) verdict(ctx context.Context) error {
 	case d.Outcome.State == executor.Yielded:
 		return &topology.Fault{
 			Class: topology.Conflict, Code: "yielded", Err: fmt.Errorf("another recovery is running: %w", d.err),
-			Hint: "see healer recovery history, and try again when it has ended; or use healer recovery run --wait",
+			Hint: "to wait for its result, use healer recovery run --wait",
 		}
 	case d.again:
 		return &topology.Fault{Code: "failed", Err: d.err, Hint: "run it again: a new plan may succeed; healer recovery run does so with --wait"}

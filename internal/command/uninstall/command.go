@@ -133,7 +133,7 @@ func (f flags) refused(w *work, no error) error {
 	case len(w.Unread) > 0 && no == nil:
 		return &topology.Fault{
 			Class: topology.Permanent, Code: "node_unreachable", Node: w.Unread[0],
-			Hint: "start them; or --force, and run it again when they are back",
+			Hint: "start their servers; or use --force to uninstall from the other nodes now, and repeat the command when these are back",
 			Err:  fmt.Errorf("nothing was done: these nodes do not answer: %s", strings.Join(w.Unread, ", ")),
 		}
 	default:

@@ -157,7 +157,7 @@ func (s *settings) check(c *config.Config) (nodes []string, patterns []pattern, 
 			return nil, nil, fmt.Errorf("--origin %s: no such node; the configured nodes are %s", s.origin, strings.Join(c.Names(), ", "))
 		}
 		if !s.repair || len(s.between) > 0 || len(s.tables) > 0 || s.source != "" {
-			return nil, nil, errors.New("--origin repairs what a failed node wrote, in all tables on all other nodes: it needs --repair, and cannot be used with --between, --tables or --source")
+			return nil, nil, errors.New("--origin needs --repair, and cannot be combined with --between, --tables or --source")
 		}
 		nodes = slices.DeleteFunc(nodes, func(n string) bool { return n == s.origin })
 	}

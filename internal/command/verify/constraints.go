@@ -136,7 +136,7 @@ func (a audit) confirm(ctx context.Context) {
 	a.each(func(_ string, n *nodeAudit) error {
 		if late != nil && len(n.suspects) > 0 {
 			clear(n.suspects)
-			return fmt.Errorf("some rows seem to violate constraints, but changes that have not been replicated yet may correct them; check again when replication has caught up: %w", late)
+			return fmt.Errorf("replication lags, and the changes still under way may correct the violations seen so far; check again when it has caught up: %w", late)
 		}
 		for c, suspects := range n.suspects {
 			rows, err := c.Still(ctx, n.conn, suspects)

@@ -21,8 +21,8 @@ func (m *comparison) fencedOff(origin string) error {
 		if _, fenced := n.FenceOf(origin); !ok || !fenced || sub.Enabled || sub.Worker != topology.WorkerNone {
 			return &topology.Fault{
 				Class: topology.Transient, Code: "not_fenced", Node: n.Name,
-				Hint: "start an agent, which disables the survivors' subscriptions to a lost node; see healer status",
-				Err:  fmt.Errorf("cannot repair the rows written by %s yet: Healer has not disabled this node's subscription to %[1]s, so more changes may still arrive", origin),
+				Hint: "start the agent of any surviving node: it disables the subscriptions to a failed node",
+				Err:  fmt.Errorf("cannot repair the rows of failed node %s yet: this node's subscription to it is still enabled, so more changes may arrive", origin),
 			}
 		}
 	}

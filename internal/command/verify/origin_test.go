@@ -92,7 +92,7 @@ func TestRowsOfALostNode(t *testing.T) {
 	r := newRig(t)
 	r.Exec("n1", `INSERT INTO account SELECT i, 'n1', 0 FROM generate_series(1, 100) i`)
 	r.Must(r.Mesh.WaitCaughtUp(ctx))
-	if code, _, said := r.run("--repair", "--origin", "n1"); code != 3 || !strings.Contains(said, "has not disabled this node's subscription to n1") {
+	if code, _, said := r.run("--repair", "--origin", "n1"); code != 3 || !strings.Contains(said, "this node's subscription to it is still enabled") {
 		t.Fatalf("without a fence: exit code %d\n%s", code, said)
 	}
 	obs := r.engine.ObserveAll(ctx)

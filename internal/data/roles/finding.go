@@ -39,7 +39,7 @@ func Failure(node string, err error) topology.Finding {
 func missed(node string, primary reading) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "roles_differ", Node: node, Err: errors.New("this node has changes to roles from before the failover that the new primary lacks, so Healer does not overwrite its roles; pg_dumpall --roles-only on both shows the difference"),
-		Hint: fmt.Sprintf("repeat those changes on %s; then run on %s as a superuser: "+
+		Hint: fmt.Sprintf("repeat those changes on %s; then, to let Healer overwrite the roles of %s, run there as a superuser: "+
 			`BEGIN READ WRITE; SELECT healer_ddl.follow_roles(healer_ddl.followed() || '{"term": %d, "serial": 0}'); COMMIT`,
 			primary.Primary, node, primary.Term),
 	}

@@ -79,7 +79,7 @@ func filledBy(all []*guess) map[tableColumn]*guess {
 
 func (h *handover) readHistory(ctx context.Context, fills map[tableColumn]*guess) error {
 	if h.history == nil {
-		return errors.New("cannot search this node's recent WAL for sequence values that were already used, because Healer has no replication slot here that retains it; no action is needed, as sequences get an extra margin")
+		return errors.New("this node has no history slot that retains its recent WAL; no action is needed")
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyWithin)
 	defer cancel()

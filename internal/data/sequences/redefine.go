@@ -7,6 +7,7 @@ import (
 
 	"healer/internal/data/server/schema"
 	"healer/postgres"
+	"healer/topology"
 )
 
 // outdated reports whether the primary's sequence has been altered and this node's copy has not. That can happen because
@@ -31,7 +32,8 @@ func (f *Follower) redefine(ctx context.Context, g *gauge) error {
 		err := f.own.server.Batch(ctx, postgres.Query{SQL: "BEGIN READ WRITE"}, postgres.Query{SQL: briefLocks}, postgres.Query{SQL: sql}, postgres.Query{SQL: "COMMIT"})
 		if err != nil {
 			own.refused = postgres.Is(err, insufficientPrivilege)
-			err = fmt.Errorf("cannot give sequence %s the same options as on %s (%w); run on %s: %s", own, g.server.Name(), err, f.node, sql)
+			why, _ := topology.Explained(err)
+			err = fmt.Errorf("cannot give sequence %s the same options as on %s: %s; run this on %s as its owner: %s", own, g.server.Name(), why, f.node, sql)
 		} else {
 			theirs.firstStart = theirs.Start
 		}

@@ -186,7 +186,7 @@ func TestWithheldTablesAreNamedAndCompared(t *testing.T) {
 	remedy, _, _ := strings.Cut(said[strings.Index(said, "ALTER PUBLICATION"):], ";")
 	g := mesh.New(r.engine, r.servers).Group(r.engine.ObserveAll(t.Context()))
 	refresh := subtables.Refresh{Engine: r.engine, Group: g, Missed: []subtables.Unreceived{{Pair: engine.Pair{From: "n1", To: "n2"}}}}
-	if _, err := refresh.Run(t.Context(), rowsync.Mode{}); err == nil || !strings.Contains(err.Error(), "REFRESH PUBLICATION, because that would only hide the problem") {
+	if _, err := refresh.Run(t.Context(), rowsync.Mode{}); err == nil || !strings.Contains(err.Error(), "leaves the subscription as it is") {
 		t.Errorf("a refresh ends with %v", err)
 	}
 	r.Exec("n1", remedy)

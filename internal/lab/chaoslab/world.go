@@ -119,7 +119,7 @@ func (l *Lab) StreamLeader(ctx context.Context) (string, error) {
 		}
 		last = err
 	}
-	return "", fmt.Errorf("no agent reports the stream's leader: %w", last)
+	return "", fmt.Errorf("cannot find the NATS leader: %w", last)
 }
 
 // get requests a page from a node's agent; the caller closes the body.

@@ -65,7 +65,7 @@ func (m *maker) authority() error {
 		return fault(fmt.Errorf("cannot load CA certificate %s with the key %s: %w", public, m.CAKey, err), "restore both from a backup; "+startOver)
 	}
 	if end := pair.Leaf.NotAfter; end.Before(m.Now.Add(RenewWithin)) {
-		return fault(fmt.Errorf("no certificates are issued, because CA certificate %s is valid only until %s", public, end.Format(time.DateOnly)), startOver)
+		return fault(fmt.Errorf("no certificates are issued, because CA certificate %s expires too soon or has expired: it is valid only until %s", public, end.Format(time.DateOnly)), startOver)
 	}
 	m.ca = authority{pair.Leaf, signer}
 	return nil
@@ -147,7 +147,7 @@ func keyAt(path string) ([]byte, crypto.Signer, error) {
 			return text, signer, nil
 		}
 	}
-	return nil, nil, fault(fmt.Errorf("%s has no private key (PKCS #8 in PEM)", path), "restore it from a backup, or remove it")
+	return nil, nil, fault(fmt.Errorf("%s has no private key (PKCS #8 in PEM)", path), "restore it from a backup; or remove it, and a new key is made in its place")
 }
 
 func newKey() ([]byte, error) {

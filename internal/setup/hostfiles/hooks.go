@@ -26,7 +26,7 @@ func HookSecret(path, cluster, clusterFile, target string) (here, below string, 
 			return here, below, nil
 		}
 	}
-	return "", below, fmt.Errorf("file %s, which an entry under `hooks` in the configuration names as its secret, does not exist: create it, because no agent starts without it", path)
+	return "", below, fmt.Errorf("file %s, which an entry under `hooks` in the configuration names as its secret, does not exist, and no agent starts without it", path)
 }
 
 // hookSecrets shares the secrets of the hooks.
@@ -48,7 +48,7 @@ func (m *maker) hookSecrets() error {
 		}
 		if err != nil {
 			return fault(fmt.Errorf("hooks[%d].secret_file: %w", i, err),
-				"write the secret into "+filepath.Join(filepath.Dir(m.File), below)+", so that each host gets it")
+				"write the secret into "+filepath.Join(filepath.Dir(m.File), below)+" on this machine, from where it is copied for each host")
 		}
 		m.shared = append(m.shared, file{below, content})
 	}

@@ -103,7 +103,7 @@ func (m *maker) locate() error {
 	m.secrets, err = filepath.Rel(base, m.Config.Secrets)
 	if err != nil || !filepath.IsLocal(m.secrets) {
 		return fault(fmt.Errorf("the secrets directory %s is outside the directory of configuration file %s, so the two cannot be copied to the hosts together", m.Config.Secrets, m.File),
-			"move the directory there, and write `secrets: secrets`")
+			"move it to "+filepath.Join(base, "secrets")+", and set `secrets: secrets` in the configuration file")
 	}
 	return nil
 }

@@ -177,13 +177,13 @@ func (h Host) reached(ctx context.Context, m Member, own netip.Addr, others []st
 		unknown = errors.Join(unknown, err)
 	}
 	if unknown == nil && !own.IsValid() {
-		unknown = errors.New("cannot find the address at which other agents reach this host: its name does not resolve, and the other agents' addresses are all loopback addresses")
+		unknown = errors.New("this host's name does not resolve, and the other agents' addresses are all loopback addresses")
 	}
 	if unknown != nil {
 		return own, &topology.Fault{
 			Class: topology.Transient, Code: "own_address_unknown", Node: m.Name,
 			Err: fmt.Errorf("cannot determine at which address the other agents reach this host: %w", unknown),
-			Hint: fmt.Sprintf("start the agent again when the network is up and the other members' names resolve, or add `listen: ADDRESS` to %s in the configuration file",
+			Hint: fmt.Sprintf("start the agent again when the network is up and the hosts' names resolve, or add `listen: ADDRESS` to %s in the configuration file",
 				m.Name),
 		}
 	}

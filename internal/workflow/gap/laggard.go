@@ -3,7 +3,6 @@ package gap
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -114,7 +113,8 @@ func (l *Laggard) lockFault(err error) error {
 	}
 	return &topology.Fault{
 		Class: topology.Transient, Code: "lock_lingers", Node: l.Target,
-		Err: fmt.Errorf("cannot resume replaying transactions yet: Healer's previous connection broke, and its backend probably still holds the lock for the replay: %w", err),
+		Err: errors.New("cannot resume replaying transactions yet: Healer's previous connection broke, " +
+			"and its backend probably still holds the advisory lock for the replay; Healer tries again until that backend has exited"),
 	}
 }
 

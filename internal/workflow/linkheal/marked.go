@@ -237,7 +237,8 @@ func (m *marked) conclude(ctx context.Context, verdicts []duplicate.Verdict, ref
 		switch why := refused[v.ID()]; {
 		case why != nil:
 			m.refused = &topology.Fault{
-				Code: "duplicate_undecided", Hint: "fix the cause, and run healer link heal", Err: fmt.Errorf("%s, and Healer cannot resolve this: %w", d, why),
+				Code: "duplicate_undecided", Hint: "correct those rows, or give one of the two duplicates another unique value; then run healer link heal",
+				Err: fmt.Errorf("%s, and Healer cannot merge them: %w", d, why),
 			}
 			continue
 		case v.Outcome == duplicate.Ask:

@@ -108,7 +108,7 @@ func (s *attempt) heal(ctx context.Context, links []Stopped) error {
 	}
 	if s.marked.unfinished {
 		s.unresolved = cmp.Or[error](s.unresolved, topology.Faultf(topology.Conflict, "unsettled",
-			"cannot resolve duplicate rows, because clients keep writing to them or to the rows that reference them"))
+			"rows with the same unique value are not merged yet, because clients keep writing to them or to the rows that reference them; try again when they are idle, as agents do by themselves"))
 	}
 	return cmp.Or(s.marked.refused, s.unresolved)
 }

@@ -202,7 +202,7 @@ func (r *filling) protect(ctx context.Context) error {
 		return nil
 	}
 	if err := r.makeRecoverySlots(ctx, pairs); err != nil {
-		r.note("some recovery slots for %s could not be created, and are missing until you reload the agents: %v", r.node, err)
+		r.note("the replication slots that a later recovery of %s needs could not all be created now; the agents create the rest after you reload them. The cause: %v", r.node, err)
 	}
 	return ctx.Err()
 }
@@ -235,8 +235,7 @@ func (r *filling) makeRecoverySlots(ctx context.Context, pairs []engine.Pair) er
 		return err
 	}
 	if slices.ContainsFunc(r.seen.Nodes, func(n topology.NodeState) bool { return len(n.Fences) > 0 }) {
-		return errors.New("cannot finish creating Healer's replication slots, because a node has failed meanwhile and the subscriptions to it are disabled: " +
-			"see healer status, and run the command again when that node has rejoined") // the wait for replication has skipped it
+		return errors.New("another node has failed meanwhile and must rejoin first: see healer status") // the wait for replication has skipped it
 	}
 	for _, p := range pairs {
 		if _, err := r.Engine.Flush(ctx, p.To); err != nil {

@@ -219,7 +219,7 @@ func findDump(ctx context.Context, dir string, server int) (string, error) {
 	}
 	m := regexp.MustCompile(`\) (\d+)`).FindSubmatch(said)
 	if m == nil {
-		fault.Err = fmt.Errorf("cannot parse the output of %s --version: %q", program, bytes.TrimSpace(said))
+		fault.Err = fmt.Errorf("%s does not seem to be PostgreSQL's own program: its --version output is %q", program, bytes.TrimSpace(said))
 		return "", fault
 	}
 	if major, err := strconv.Atoi(string(m[1])); err != nil || major < server {

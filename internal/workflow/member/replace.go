@@ -156,7 +156,7 @@ func (r *replacing) sourceComplete(ctx context.Context) error {
 	}
 	return &topology.Fault{
 		Code: "not_empty", Node: r.node, Hint: "run healer schema sync to see what stops that migration",
-		Err: fmt.Errorf("cannot rebuild this node yet: the primary %s has not finished applying a migration, so a rebuild could erase rows that the primary still lacks", r.source),
+		Err: fmt.Errorf("cannot rebuild this node yet: the primary %s has not finished applying a migration, and cannot receive this node's rows until it has; a rebuild would erase them", r.source),
 	}
 }
 

@@ -147,7 +147,7 @@ func (r *Restore) await(ctx context.Context, what string, done func(context.Cont
 			r.say("waiting until %s", what)
 		}
 		if err := postgres.Pause(limited, restorePoll); err != nil {
-			return fmt.Errorf("the restore has stopped waiting until %s; if the time ran out, raise --catch-up-limit: %w", what, err)
+			return fmt.Errorf("the restore gave up while waiting until %s (%w); --catch-up-limit sets how long it waits", what, err)
 		}
 	}
 }

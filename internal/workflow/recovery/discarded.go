@@ -55,7 +55,7 @@ func (r *Run) repairDiscarded(ctx context.Context, p planner.Plan, touched []*ke
 	}
 	return transactions, repaired, &topology.Fault{
 		Class: topology.Transient, Code: "rows_differ", Hint: "on all nodes: ALTER SYSTEM SET spock.exception_behaviour = 'sub_disable'; SELECT pg_reload_conf()",
-		Err: fmt.Errorf("the recovery cannot finish, because Spock keeps discarding transactions that the surviving nodes replicate to each other (%d so far); Healer repairs the affected rows, but Spock must be told to stop a subscription instead of discarding", transactions),
+		Err: fmt.Errorf("the recovery cannot finish, because Spock keeps discarding transactions that the surviving nodes replicate to each other (%d so far): change its exception behaviour", transactions),
 	}
 }
 
@@ -79,7 +79,7 @@ func (r *Run) compareDiscarded(ctx context.Context, p planner.Plan, nodes []stri
 	case bad != "":
 		err = &topology.Fault{
 			Class: class, Code: "rows_differ", Hint: "spock.exception_log lists the changes; " +
-				"the recovery continues once the rows are equal on the surviving nodes: healer verify --repair --dry-run",
+				"healer verify --repair --dry-run shows the rows; make them equal on the surviving nodes, and the recovery continues",
 			Err: fmt.Errorf("cannot repair all rows changed by the transactions that Spock discarded on the surviving nodes: %s", bad),
 		}
 	case len(res.Skipped) == 0:

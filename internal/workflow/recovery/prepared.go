@@ -33,7 +33,7 @@ func (r *Run) checkPreparedXacts(ctx context.Context, p planner.Plan, l *gap.Lag
 	if len(there.xids)+len(here.xids) == 0 {
 		return nil
 	}
-	remedies := append(there.by("COMMIT PREPARED", "or ROLLBACK PREPARED"), here.by("ROLLBACK PREPARED", "the recovery then replays it if it was committed")...)
+	remedies := append(there.by("COMMIT PREPARED", "or ROLLBACK PREPARED: follow what your application's transaction manager has decided for it"), here.by("ROLLBACK PREPARED", "the recovery then replays it if it was committed")...)
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "prepared_open", Node: l.Target,
 		Err: fmt.Errorf("the recovery of %[1]s cannot go on, because %[2]s and %[3]s do not hold the same open prepared transactions from it: transaction IDs %[4]q on %[2]s, and %[5]q on %[3]s",

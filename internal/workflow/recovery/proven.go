@@ -30,7 +30,7 @@ func (r *Run) checkProgressCommitted(ctx context.Context, p planner.Plan, node s
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: node,
-		Hint: "start the other surviving node that is down: the replay was reading from it, so it has the transaction",
+		Hint: "besides " + p.Node + ", another node is down, see healer status; start that one, because the replay was reading from it",
 		Err: fmt.Errorf("the replay of transactions from failed node %s was interrupted, and Healer cannot tell whether %s committed the last one (LSN %s); "+
 			"no other reachable node has that transaction",
 			p.Node, node, sub.Progress),

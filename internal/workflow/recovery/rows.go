@@ -266,8 +266,8 @@ func notEqual(p planner.Plan, l *gap.Laggard, report rowsync.Report) error {
 	bad, class := step.Differing(report)
 	return &topology.Fault{
 		Class: class, Code: "rows_differ", Node: l.Target,
-		Hint: "healer verify --repair --dry-run --origin " + p.Node + " shows the rows, and the recovery continues once they are equal " +
-			"(docs/troubleshooting.md#changing-a-row-on-one-node); or healer node rebuild " + l.Target + " --dry-run",
+		Hint: "list them with healer verify --repair --dry-run --origin " + p.Node + ", and make them equal by hand " +
+			"as in docs/troubleshooting.md#changing-a-row-on-one-node; or healer node rebuild " + l.Target + " --dry-run",
 		Err: fmt.Errorf("some rows still differ between %s and %s, so the recovery of %s cannot finish: %s", l.Source, l.Target, p.Node, bad),
 	}
 }

@@ -87,7 +87,7 @@ func (r *Run) atWatermark(ctx context.Context, p planner.Plan) error {
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "off_watermark", Node: node,
 				Hint: "replication origin " + sub.Origin + " was changed by hand or by another program: stop that, then run healer verify",
-				Err: fmt.Errorf("the recovery of %s cannot finish, because the replication origin that tracks its changes is at an unexpected LSN, %s: "+
+				Err: fmt.Errorf("the recovery of %s cannot finish, because something other than Healer has moved this node's replication origin for it to LSN %s: "+
 					"it was at %s when the subscription was disabled, and all surviving nodes should now be at %s", p.Node, at, sub.Progress, p.Watermark),
 			}
 		}

@@ -96,7 +96,7 @@ func (r *Run) comparison(ctx context.Context, p planner.Plan, nodes []string) (c
 	for _, n := range c.group.Nodes {
 		for _, f := range n.Fences {
 			if slices.Contains(nodes, f.Origin) { // since the plan was made. Its rejoin has to decide first what it has not sent
-				return c, topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows cannot be compared yet: %[2]s has failed and must rejoin first, because %[1]s has stopped replicating from it", n.Name, f.Origin)
+				return c, topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows cannot be compared until failed node %[2]s has rejoined, because %[1]s does not replicate from it until then", n.Name, f.Origin)
 			}
 		}
 	}
@@ -196,7 +196,7 @@ func unequalRows(p planner.Plan, report rowsync.Report) error {
 	bad, class := step.Differing(report)
 	return &topology.Fault{
 		Class: class, Code: "rows_differ", Node: p.Node,
-		Hint: "healer verify --repair --dry-run shows the rows; the rejoin continues once they are equal (docs/troubleshooting.md#changing-a-row-on-one-node)",
-		Err:  fmt.Errorf("the rows of %s and %s could not all be made equal: %s", p.Node, strings.Join(p.Survivors, ", "), bad),
+		Hint: "list them with healer verify --repair --dry-run, and make them equal by hand as in docs/troubleshooting.md#changing-a-row-on-one-node; the rejoin then continues",
+		Err:  fmt.Errorf("some rows still differ between %s and the other nodes (%s): %s", p.Node, strings.Join(p.Survivors, ", "), bad),
 	}
 }

@@ -69,7 +69,7 @@ func noSource(obs topology.Observation, node string) error {
 	fault := &topology.Fault{
 		Class: topology.Conflict, Code: string(planner.ComparisonWaits), Node: node,
 		Hint: "another node may have to rejoin first: see healer status",
-		Err:  fmt.Errorf("cannot rejoin the former primary %s yet: no node that has the writes made since the failover is available to compare its rows with", node),
+		Err:  fmt.Errorf("cannot rejoin the former primary %s yet: its rows must first be compared with an up-to-date node, and none is available", node),
 	}
 	if len(down) > 0 {
 		fault.Err = fmt.Errorf("%w: start %s", fault.Err, strings.Join(down, ", "))
@@ -117,7 +117,7 @@ func (r *Run) checkHasAll(ctx context.Context, source string, nodes []string) er
 		}
 		if origin := lacksOf(from, n, now.Observation()); origin != "" {
 			return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits),
-				"the node cannot rejoin until the recovery of %[2]s has finished: it would copy rows from %[1]s, which has not yet received the last transactions of %[2]s from %[3]s", source, origin, name)
+				"the rejoin waits until the recovery of %[2]s has finished, because it copies rows from %[1]s, which still lacks transactions of %[2]s that %[3]s has", source, origin, name)
 		}
 	}
 	return nil

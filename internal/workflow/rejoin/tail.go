@@ -339,7 +339,7 @@ func (t *tailAttempt) since(ctx context.Context) (int64, error) {
 		}
 	}
 	if since == math.MaxInt64 {
-		return 0, fmt.Errorf("the transactions that the former primary %s never replicated are saved (see healer repairs list) instead of applied, because Healer cannot check them against later writes", t.plan.Node)
+		return 0, fmt.Errorf("no other node has a record of the point at which the former primary %s was replaced", t.plan.Node)
 	}
 	return since, nil
 }
@@ -389,7 +389,7 @@ func (t *tailAttempt) evidence() string {
 		said = fmt.Sprintf("an earlier run has decided which unsent transactions of the deposed primary %s are kept", t.plan.Node)
 	}
 	if t.leftOut.Transactions > 0 && t.applied.Obstacle != "" {
-		said += fmt.Sprintf(" (the first because %s)", t.applied.Obstacle)
+		said += fmt.Sprintf(" (saved, see healer repairs list; applying stopped because %s)", t.applied.Obstacle)
 	}
 	if t.restored > 0 {
 		said += fmt.Sprintf("; %d rows restored from %s", t.restored, t.source.Name)

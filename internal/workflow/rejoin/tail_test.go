@@ -62,7 +62,7 @@ func TestTailCountsByTransaction(t *testing.T) {
 		`update account set id = 70 where id = 7; insert into note values ('sent late'); delete from person where id = 3`,
 		transfer(1, 2, 100), transfer(1, 8, 50))
 	d.Exec("n2", transfer(2, 3, 10))
-	d.rejoin("4 applied and 2 left out (the first because " + string(conflict.WrittenSince))
+	d.rejoin("4 applied and 2 left out (saved, see healer repairs list; applying stopped because " + string(conflict.WrittenSince))
 	d.have(changedBalances, "2,990 3,1010 4,993 5,1006 6,1001")
 	d.have(`select id from account where id > 6`, "8 9 70")
 	d.have(`select * from person`, "1,ann 2,bob 4,dee")
@@ -338,7 +338,7 @@ func TestTailWaitsForASourceThatTakesPart(t *testing.T) {
 		_, err := d.Engine.Fence(d.ctx, n.Name, sub, other.Identity)
 		d.Must(err)
 	}
-	if said, err := d.run("n2", "n3"); err == nil || !strings.Contains(err.Error(), "no node that has the writes made since the failover is available") {
+	if said, err := d.run("n2", "n3"); err == nil || !strings.Contains(err.Error(), "must first be compared with an up-to-date node, and none is available") {
 		t.Errorf("the run says %q, %v", said, err)
 	}
 }

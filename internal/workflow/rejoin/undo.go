@@ -175,7 +175,7 @@ func (b *tailUndo) pass(ctx context.Context, w tail.Waiting) (left, err error) {
 }
 
 func (b *tailUndo) unsettled() error {
-	return topology.Faultf(topology.Transient, "unsettled", "rows that must be restored on %s are changing too fast to be copied, so that former primary cannot rejoin yet; agents try again by themselves", b.plan.Node)
+	return topology.Faultf(topology.Transient, "unsettled", "clients change those rows faster than they can be copied to %s; agents try again by themselves", b.plan.Node)
 }
 
 // checkSource fails if the source's rows may no longer replace the node's.
@@ -226,7 +226,7 @@ func (t *tailAttempt) linksTo(nodes ...string) []engine.Pair {
 	}).Links
 }
 
-var errStopped = errors.New("the former primary cannot catch up, because one of its subscriptions has no running apply worker: see its server log")
+var errStopped = errors.New("one of the former primary's subscriptions has no running apply worker; its server log says why")
 
 // await runs before rows are compared again. It waits until the node and the source have applied what the readers had committed.
 //

@@ -205,7 +205,7 @@ func TestUndoWaitsForTheRecoveryOfTheSuccessor(t *testing.T) {
 	d.fence("n1", "n2")
 	d.lost = []string{"n2"}
 	err := d.unfence("n1", "n3")
-	if err == nil || topology.ClassOf(err) != topology.Conflict || !strings.Contains(err.Error(), "cannot rejoin until the recovery of n2") {
+	if err == nil || topology.ClassOf(err) != topology.Conflict || !strings.Contains(err.Error(), "the rejoin waits until the recovery of n2") {
 		t.Errorf("the rejoin does not yield to the recovery: %v", err)
 	}
 	d.becomes("n1", `select balance from account where id = 2`, "990")

@@ -67,7 +67,7 @@ func (r *Round) await(ctx context.Context, skip func(*relayed) bool) error {
 		return l != nil && skip(l)
 	}))
 	if err != nil && !linkheal.Undecided(err) {
-		return topology.Faultf(topology.Transient, executor.CodeDeadline, "a subscription is broken, and Healer cannot pass its changes through a third node until the working subscriptions have caught up; agents try again by themselves: %v", err)
+		return topology.Faultf(topology.Transient, executor.CodeDeadline, "cannot forward the changes of a broken subscription through a third node yet, because a working subscription lags (%v); agents try again by themselves", err)
 	}
 	return err
 }
@@ -236,7 +236,7 @@ func (l *relayed) prove(ctx context.Context) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: l.Target,
-		Hint: "start " + l.Source + ", whose WAL has the transaction; if it is gone for good, compare and repair this node's rows: healer node readmit " + l.Target + " --force --dry-run",
+		Hint: "start that third node, " + l.Source + ", whose WAL has the transaction; if it is gone for good, compare and repair this node's rows: healer node readmit " + l.Target + " --force --dry-run",
 		Err:  fmt.Errorf("an agent was interrupted while passing the changes of %s to this node through a third node, and Healer cannot tell whether the transaction at LSN %s was committed here", l.Provider, session.Progress()),
 	}
 }

@@ -49,5 +49,5 @@ func (r *Run) unlessPostponed(ctx context.Context, s planner.Step, do func(conte
 			return res, err
 		}
 	}
-	return executor.Result{}, topology.Faultf(topology.Conflict, "schema_changed", "part of the migration (a column type, key or partition) was postponed, because existing rows violate it and the UPDATEs that correct them may not have been replicated yet; Healer tries again in its next run")
+	return executor.Result{}, topology.Faultf(topology.Conflict, "schema_changed", "a change of a column type, key or partition was postponed, because existing rows do not fit it yet: the migration's own UPDATEs may still be replicating; Healer tries again by itself")
 }

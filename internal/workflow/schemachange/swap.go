@@ -38,7 +38,7 @@ func (r *Run) refuseSwaps(ctx context.Context, node string, changes []ddl.Change
 			return &topology.Fault{
 				Code: CodeManual, Node: node,
 				Err: fmt.Errorf("%s has replaced table %s with a new table that already has rows; Healer does not make the same swap on %s automatically, because clients would see it empty until its rows are copied", r.Work.Origin, name, node),
-				Hint: "keep clients of this table away from the nodes that do not have the new table, then run healer schema sync --dry-run; " +
+				Hint: "keep clients of this table away from the nodes that do not have the new table, then make the swap with healer schema sync; " +
 					"next time, fill the new table in one deployment and swap the names in another",
 			}
 		}

@@ -2,6 +2,7 @@ package schemachange
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -139,8 +140,11 @@ func (r *Run) publish(ctx context.Context, nodes []topology.NodeState, tables []
 		for _, to := range nodes {
 			sub, reads := to.From(from.Name)
 			_, unknown := to.UnknownTo(from.Name)
-			if unknown || reads && !sub.Enabled {
-				return topology.Faultf(topology.Conflict, topology.FindingLinkDisabled, "cannot add new tables to the subscription of %s to %s: it is disabled, or Healer cannot tell yet which subscription reads from %[2]s (see healer status)", to.Name, from.Name)
+			if unknown {
+				return topology.Faultf(topology.Conflict, topology.FindingLinkDisabled, "cannot replicate new tables to %s until Healer has found out which of its subscriptions reads from %s: see healer status", to.Name, from.Name)
+			}
+			if reads && !sub.Enabled {
+				return topology.Faultf(topology.Conflict, topology.FindingLinkDisabled, "cannot replicate new tables to %s while its subscription to %s is disabled: healer status says why it is", to.Name, from.Name)
 			}
 			if !reads {
 				continue
@@ -185,7 +189,7 @@ func (r *Run) publishOn(ctx context.Context, node string, publications, tables [
 		for _, sql := range all {
 			if err := postgres.Wrap(node, conn.Exec(ctx, sql).Close()); postgres.Is(err, "42501") {
 				return &topology.Fault{
-					Code: CodeRights, Node: node, Err: fmt.Errorf("a new table cannot be published: %w", err),
+					Code: CodeRights, Node: node, Err: fmt.Errorf("a new table cannot be published: %w", errors.Unwrap(err)),
 					Hint: "run this as a superuser on " + node + ": " + sql + "; to avoid it in future, make the owner of the tables the owner of the publication",
 				}
 			} else if err != nil {

@@ -170,7 +170,7 @@ func (r *Nodes) Observe(ctx context.Context, node string) (topology.NodeState, e
 	if !n.Reachable {
 		return n, &topology.Fault{
 			Class: topology.Transient, Code: "node_unreachable", Node: node,
-			Hint: "check that the server is running and accepts the agent's DSN", Err: errors.New(n.Problem),
+			Hint: "check that the server runs and can be reached", Err: errors.New(n.Problem),
 		}
 	}
 	return n, nil

@@ -109,7 +109,10 @@ func Differing(report rowsync.Report) (string, topology.Class) {
 	var bad []string
 	for _, t := range report.Tables {
 		if left := t.Differing - t.Repaired; left > 0 || t.Unsettled > 0 || t.Problem != "" {
-			said := fmt.Sprintf("%s: %d rows differ, %d kept changing", t.Table, left, t.Unsettled)
+			said := fmt.Sprintf("%s: %d rows differ", t.Table, left)
+			if t.Unsettled > 0 {
+				said += fmt.Sprintf(", and %d could not be compared because they kept changing", t.Unsettled)
+			}
 			if t.Problem != "" {
 				said += ", " + t.Problem
 			}

@@ -141,7 +141,7 @@ func (t *Translator) startup(m Message) error {
 	switch encoding := m.Params["database_encoding"]; encoding {
 	case "UTF8", "SQL_ASCII":
 	default:
-		return fmt.Errorf("cannot replay Spock changes from a database with encoding %q: Healer supports only UTF8 and SQL_ASCII with Spock", encoding)
+		return fmt.Errorf("cannot replay Spock changes from a database with encoding %q: with Spock, the database must use UTF8 or SQL_ASCII", encoding)
 	}
 	return nil
 }

@@ -14,7 +14,9 @@ import (
 // The reasons why a message is refused.
 var (
 	// ErrFull says that the bounds of the outbox are reached.
-	ErrFull = errors.New("the agent's queue of events waiting to be sent to NATS (the outbox) is full, so new events may be lost until it has room again; replication and recoveries are not affected")
+	ErrFull = errors.New("the agent's queue for events that NATS has not accepted yet is full")
+	// ErrTooLarge says that one message exceeds the size of a frame.
+	ErrTooLarge = errors.New("an event is too large to be queued for NATS, so it may be missing from `healer events tail` and hooks")
 	// ErrClosed says that the outbox was closed.
 	ErrClosed = errors.New("a notification was not sent to the NATS message server, because the agent is shutting down; the databases are not affected")
 	// ErrLocked says that another process uses the directory.
@@ -145,13 +147,13 @@ func (b *Box) Append(m Message) (bool, error) {
 	}
 	raw := encodeMessage(b.next, m)
 	if len(raw)-frameHeader > maxBody {
-		return false, fmt.Errorf("an event of %d bytes is too large to be queued for NATS, so it may be missing from `healer events tail` and hooks", len(m.Body))
+		return false, fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrTooLarge, len(m.Body), maxBody)
 	}
 	if len(b.pending) >= b.limits.Messages {
-		return false, fmt.Errorf("%w (the queue holds %d events that have not reached NATS)", ErrFull, len(b.pending))
+		return false, fmt.Errorf("%w: it holds %d events", ErrFull, len(b.pending))
 	}
 	if used := b.used(); used+int64(len(raw)) > b.limits.Bytes {
-		return false, fmt.Errorf("%w (the queue's files use %d of the %d bytes allowed)", ErrFull, used, b.limits.Bytes)
+		return false, fmt.Errorf("%w: it uses %d of %d bytes", ErrFull, used, b.limits.Bytes)
 	}
 	seg, err := b.active(len(raw))
 	if err != nil {
@@ -238,7 +240,7 @@ func (b *Box) Read(e Entry) (Message, error) {
 		err = errTorn
 	}
 	if err != nil {
-		return Message{}, fmt.Errorf("cannot read an event that waits to be sent to NATS from file %s at offset %d: %w", e.seg.path, e.off, err)
+		return Message{}, fmt.Errorf("an event that waited to be sent to NATS cannot be read back from file %s at offset %d; check that disk: %w", e.seg.path, e.off, err)
 	}
 	return f.msg, nil
 }

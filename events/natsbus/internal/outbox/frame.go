@@ -34,7 +34,7 @@ const (
 )
 
 // errTorn means that no complete frame begins here.
-var errTorn = errors.New("torn or damaged frame")
+var errTorn = errors.New("the record is incomplete or damaged")
 
 // frame is a decoded frame.
 type frame struct {

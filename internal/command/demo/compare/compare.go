@@ -60,6 +60,15 @@ type table struct {
 	keys string
 }
 
+// names lists tables for a message.
+func names(tables []table) string {
+	out := make([]string, len(tables))
+	for i, t := range tables {
+		out[i] = t.name
+	}
+	return strings.Join(out, ", ")
+}
+
 // row is a row's key and its whole text.
 type row struct{ key, text string }
 
@@ -80,7 +89,7 @@ func Tables(ctx context.Context, nodes []Node) (Result, error) {
 			return res, err
 		}
 		if !slices.Equal(tables, other) {
-			return res, fmt.Errorf("%s and %s have different tables: the first has %v, but the second has %v", nodes[0].Name, n.Name, tables, other)
+			return res, fmt.Errorf("%s and %s have different tables or keys: %[1]s has %[3]s; %[2]s has %[4]s", nodes[0].Name, n.Name, names(tables), names(other))
 		}
 	}
 	for _, t := range tables {

@@ -257,5 +257,5 @@ func (w *Workload) node(name string) (Node, error) {
 			return n, nil
 		}
 	}
-	return Node{}, fmt.Errorf("the demo's test workload has no node %q", name)
+	return Node{}, fmt.Errorf("internal error (please report it as a bug): the demo's test workload was not set up for node %q", name)
 }

@@ -150,7 +150,7 @@ func (a *applier) applyAlone(ctx context.Context, c *Change, key keyset.Key) err
 			return nil
 		}
 	}
-	return a.fail(ctx, a.s.wrap(fmt.Errorf("transaction %s: one of its rows has unique violations with more than %d existing rows, which is more than Healer resolves automatically, so the replay has stopped before it: change or delete those rows", o.lsn, maxClashes)))
+	return a.fail(ctx, a.s.wrap(fmt.Errorf("the replay has stopped before transaction %s, because one of its changes violates unique constraints together with more than %d existing rows, too many to resolve automatically: change or delete those rows on this node", o.lsn, maxClashes)))
 }
 
 // resolveClash resolves a clash within the transaction. It either deletes the blocking row, or skips the change and returns

@@ -185,7 +185,7 @@ func (s *Session) referenced(o op, why error, live bool) error {
 	fault := &topology.Fault{
 		Class: topology.Permanent, Code: "duplicate_undecided", Node: s.Target.Node,
 		Hint: "on " + s.Target.Node + ", give the existing row another key or unique value, or make the rows that reference it point to another row",
-		Err:  fmt.Errorf("transaction %s of %s writes a duplicate of an existing row, which cannot be replaced because other rows reference it by foreign key: %w", o.lsn, s.Target.Origin, why),
+		Err:  fmt.Errorf("transaction %s of %s writes a duplicate of an existing row, which cannot be replaced because other rows reference it by foreign key: %s", o.lsn, s.Target.Origin, integrity.WithoutRemedy(why)),
 	}
 	if !live {
 		fault.Code, fault.Hint = "constraint_violated", fault.Hint+", then run the recovery again"

@@ -46,7 +46,7 @@ FROM (
 ) w WHERE w.id IN (%s) LIMIT %d`
 	got, err := db.Query(ctx, s.conn, fmt.Sprintf(query, doubtRange, db.OidList(s.originIDs), n))
 	if err != nil {
-		return false, s.wrap(fmt.Errorf("the recovery cannot go on until it knows whether the last transaction replayed from %s was committed, and the commit timestamps cannot be read: %w", s.Target.Origin, err))
+		return false, s.wrap(fmt.Errorf("cannot read the commit timestamps, which show whether the last transaction replayed from %s was committed: %w", s.Target.Origin, err))
 	}
 	if len(got) == 0 {
 		return false, s.unproven(ctx)
@@ -75,9 +75,9 @@ func (s *Session) unproven(ctx context.Context) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "progress_unproven", Node: s.Target.Node,
-		Err: fmt.Errorf("cannot tell whether an interrupted recovery committed transaction %s of %s on this node: Healer searches only the node's last %d transactions, and none of them came from %[2]s",
+		Err: fmt.Errorf("a recovery was interrupted, and Healer cannot tell whether it had committed transaction %s of %s on this node, because more than %d transactions have been committed since",
 			s.progress, s.Target.Origin, doubtRange),
-		Hint: "start any other surviving node that is down, so that the transaction can be replayed from it; if it is gone, compare the surviving nodes with healer verify --between NODE,NODE, and rebuild the one that is behind",
+		Hint: "if the node from which it was replayed is down, start it, and the recovery goes on; otherwise compare the surviving nodes with healer verify --between NODE,NODE, and rebuild the one that is behind",
 	}
 }
 

@@ -56,7 +56,7 @@ func (a *applier) explainRecord(err error) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "change_rejected", Node: a.s.Target.Node,
-		Hint: "a replayed migration has failed: create the object that it needs on " + a.s.Target.Node + ", or correct the rows on which it fails. " + pg.Hint,
+		Hint: "on " + a.s.Target.Node + ", create the object that this DDL needs, or correct the rows on which it fails. " + pg.Hint,
 		Err:  fmt.Errorf("cannot run the DDL in transaction %s of %s: %w", a.lsn, a.s.Target.Origin, err),
 	}
 }

@@ -97,7 +97,7 @@ func (s *Session) acquire(ctx context.Context) (err error) {
 	settings, taken, origins := got[0], got[1], got[2]
 	switch {
 	case settings.Err != nil:
-		return s.wrap(fmt.Errorf("cannot set the configuration parameters of Healer's session, such as synchronous_commit: %w", settings.Err))
+		return s.wrap(fmt.Errorf("cannot set the configuration parameters of Healer's session: %w", settings.Err))
 	case taken.Err != nil:
 		return s.originFault(taken.Err)
 	case taken.Rows[0][0] == nil:
@@ -323,7 +323,7 @@ COMMIT;
 		return &topology.Fault{
 			Class: topology.Permanent, Code: "progress_short", Node: s.Target.Node,
 			Hint: "compare the surviving nodes with healer verify --between NODE,NODE, and rebuild the one that is behind",
-			Err: fmt.Errorf("the replay is incomplete: the replication origin for %s has advanced only to LSN %s, but should have reached %s",
+			Err: fmt.Errorf("the replay ended early, so this node may lack transactions of %s: it has applied them only up to LSN %s, and should have reached %s",
 				s.Target.Origin, got, watermark),
 		}
 	}
@@ -344,7 +344,7 @@ SELECT pg_catalog.pg_replication_origin_advance(%s, '%s');
 SELECT pg_catalog.pg_replication_origin_session_setup(%s)`,
 		db.QuoteLiteral(s.Target.OriginName), s.progress, db.QuoteLiteral(s.Target.OriginName))
 	if err := s.conn.Exec(ctx, sql).Close(); err != nil {
-		return s.wrap(fmt.Errorf("a replayed transaction was rolled back, and replication origin %s cannot be set back to LSN %s; the next attempt of the recovery checks what was really committed: %w", s.Target.OriginName, s.progress, err))
+		return s.wrap(fmt.Errorf("cannot set replication origin %s back to LSN %s after a rollback; when the recovery runs again, it checks what was committed: %w", s.Target.OriginName, s.progress, err))
 	}
 	return nil
 }

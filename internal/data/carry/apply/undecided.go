@@ -16,7 +16,7 @@ import (
 
 // ErrUndecided ends a pass over the gap at an INSERT that hit a row about which no decision was made. The transaction is rolled
 // back, and the next pass starts with it.
-var ErrUndecided = errors.New("another session inserted a row with the same key while Healer was resolving conflicts on that key, so the replayed transaction was rolled back and has to be retried")
+var ErrUndecided = errors.New("a replayed transaction was rolled back, because another session inserted a row with the same key at the same time; Healer retries it")
 
 const (
 	// undecidedMark identifies the error message of such an INSERT.

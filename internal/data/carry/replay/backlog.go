@@ -206,7 +206,7 @@ func (l *backlogPass) confirmUnsubscribed(ctx context.Context, f *relation) erro
 	subscribed, err := l.calls.Subscribed(ctx, name)
 	l.unsubscribed[name] = !subscribed
 	if subscribed {
-		return topology.Faultf(topology.Conflict, "schema_changed", "table %s was created or renamed on %s while Healer was applying changes in place of an apply worker; agents try again by themselves, with the new table", name, l.node)
+		return topology.Faultf(topology.Conflict, "schema_changed", "applying the changes of a stopped subscription was interrupted, because table %s was created or renamed on %s meanwhile; agents try again by themselves", name, l.node)
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"healer/internal/data/carry/apply"
@@ -68,10 +69,11 @@ func (r *replay) clashed(ctx context.Context, s *apply.Session, c *apply.Clash) 
 		return true, nil
 	}
 	r.report.Conflicts.Add(c.Conflict)
+	violation, _ := topology.Explained(c.Fault)
 	return false, errors.Join(&topology.Fault{
 		Class: topology.Permanent, Code: "constraint_violated", Node: s.Target.Node,
-		Hint: "change the conflicting unique value of the existing row on " + s.Target.Node + ", run healer link heal, then run the recovery again",
-		Err:  fmt.Errorf("cannot resolve a conflict between a replayed row and an existing row, because replication between the surviving nodes is stuck, probably on the same conflict: %w; the conflict: %w", stuck, c.Fault),
+		Hint: "give the existing row another unique value with an ordinary UPDATE on " + s.Target.Node + ", run healer link heal, then run the recovery again",
+		Err:  fmt.Errorf("%s Healer cannot resolve this while replication between the surviving nodes is stuck, probably on the same two rows: %w", strings.TrimSuffix(violation, ".")+".", stuck),
 	}, err)
 }
 

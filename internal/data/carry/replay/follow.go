@@ -186,16 +186,16 @@ func (r *replay) obstacle(m migration, doubt string) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: MigrationUnclear, Node: r.gap.Source,
-		Err: fmt.Errorf("table %s was altered before %s had applied all earlier changes to it: %w", m.now.Rel.Table, r.node, m.unclear()),
-		Hint: "finish the migration on all survivors; then healer recovery run --failed " + r.gap.Origin +
-			" --rows --dry-run shows how to copy the affected rows instead of replaying the transactions",
+		Err: fmt.Errorf("table %s was altered on %s before %s had applied all earlier changes to it: %w", m.now.Rel.Table, r.gap.Source, r.node, m.unclear()),
+		Hint: "finish the migration on all survivors, then copy the affected rows instead of replaying the transactions: healer recovery run --failed " +
+			r.gap.Origin + " --rows --dry-run",
 	}
 }
 
 func (r *replay) unfinished(f *relation, why string) error {
-	hint := "finish the migration on " + r.node + " and " + r.gap.Source + "; the recovery then continues"
+	hint := "finish the migration on " + r.node + " and " + r.gap.Source + ", and the recovery continues"
 	if r.gap.Confirm != "" && !r.gap.Migrated {
-		hint += "; if both already have the altered table, tell Healer so by creating this marker on " + r.node + ": " + r.gap.Confirm
+		hint += ". Only if the migration is finished and this error stays, confirm that to Healer, on " + r.node + ": " + r.gap.Confirm
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: MigrationUnfinished, Node: r.node, Hint: hint,

@@ -53,7 +53,7 @@ func (m migration) lacks() string {
 	}
 	for i, c := range m.now.Rel.Columns {
 		if _, has := m.tab.Column(c.Name); !has && !c.Dropped && c.Name != m.rel.Columns[i].Name {
-			return fmt.Sprintf("its column %q was renamed to %q on %s, and %s has no such column", m.rel.Columns[i].Name, c.Name, m.source, m.node)
+			return fmt.Sprintf("its column %q was renamed to %q on %s, but %s has no column %[2]q", m.rel.Columns[i].Name, c.Name, m.source, m.node)
 		}
 	}
 	return ""
@@ -96,7 +96,7 @@ func crossed[T comparable](name T, here, there []T) (other T, ok bool) {
 func (m migration) unclear() error {
 	for i, c := range m.now.Rel.Columns {
 		if c.Dropped && c.Key && m.rel.Identity != wal.IdentityFull {
-			return fmt.Errorf("the table's replica identity column %q has since been dropped, so the rows that older changes in the WAL refer to cannot be found", m.rel.Columns[i].Name)
+			return fmt.Errorf("its replica identity column %q was dropped, so the rows that those changes refer to cannot be found", m.rel.Columns[i].Name)
 		}
 	}
 	return m.now.Unclear

@@ -85,7 +85,7 @@ func (l *backlogPass) presentChange(ctx context.Context, b *apply.Table, m *wal.
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot cast a row of %s to the current column types: %w", b.Rel.Table, err)
+		return nil, fmt.Errorf("cannot replay a change to table %s, because a column type was altered later, and the value in the change does not fit the new type: %w", b.Rel.Table, err)
 	}
 	return m, nil
 }

@@ -96,8 +96,8 @@ func (l *backlogPass) reshape(ctx context.Context, f *relation) error {
 	case m.unclear() != nil:
 		return &topology.Fault{
 			Code: MigrationUnclear, Node: l.gap.Source,
-			Err:  fmt.Errorf("table %s was altered before %s had applied all earlier changes to it: %w", now.Rel.Table, l.node, m.unclear()),
-			Hint: "undo that ALTER TABLE on " + l.node + " until its subscription has caught up; if the old values are gone, rebuild the node: healer node rebuild " + l.node + " --dry-run",
+			Err:  fmt.Errorf("table %s was altered on %s before %s had applied all earlier changes to it: %w", now.Rel.Table, l.gap.Source, l.node, m.unclear()),
+			Hint: "give the table its old columns on " + l.node + " until that node has caught up; or rebuild that node: healer node rebuild " + l.node + " --dry-run",
 		}
 	}
 	f.named = m.forTarget()

@@ -67,7 +67,7 @@ func (s *Sieve) passes(ctx context.Context, c *apply.Change) (bool, error) {
 			params[i] = append([]byte{}, d.Text...)
 		case wal.DatumUnchanged:
 			if name := c.Table.Rel.Columns[i].Name; strings.Contains(filter, name) {
-				return false, s.fault(c, filter, fmt.Errorf("the publication's row filter needs column %q, but the WAL does not contain its value (a TOASTed value that the UPDATE left unchanged)", name))
+				return false, s.fault(c, filter, fmt.Errorf("it reads column %q, whose TOASTed value is not in the WAL when an UPDATE leaves it unchanged; use a filter without that column", name))
 			}
 		}
 	}
@@ -107,7 +107,7 @@ func (s *Sieve) fault(c *apply.Change, filter string, err error) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "filter_failed", Node: s.node,
-		Hint: "make the filter valid for every row on " + s.node + ", then run the recovery again",
+		Hint: "on " + s.node + ", change the publication's row filter to one that can be evaluated for this row, then run the recovery again",
 		Err:  fmt.Errorf("table %s: the row filter %s cannot be applied: %w", c.Table.Rel.Table, filter, err),
 	}
 }

@@ -42,7 +42,7 @@ const (
 )
 
 // ErrDamaged means that transactions which may have been confirmed cannot be read.
-var ErrDamaged = errors.New("the agent's local copy of the primary's commits, in its data directory, is lost or damaged; a failover that needs those commits waits for the old primary instead")
+var ErrDamaged = errors.New("the agent's copy of the primary's latest commits is lost or damaged, so a failover that needs them has to wait until the failed primary is back")
 
 func damaged(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrDamaged, fmt.Sprintf(format, args...))

@@ -18,7 +18,7 @@ type Applied struct {
 	Obstacle conflict.Obstacle
 }
 
-var errLeftOut = errors.New("the replay of the returned node's unsent transactions stops at one that conflicts with the new primary's data; Healer saves it and the later ones (see healer repairs list) instead of applying them")
+var errLeftOut = errors.New("a transaction that the former primary never replicated conflicts with the new primary's data, so it and the later ones are not applied; review them with healer repairs list")
 
 // Apply applies the transactions from the session's progress up to until, and stops at the first one that the rule rejects. The
 // progress, which is flushed to disk, then shows where the rejected transactions begin. tables lists the tables that the

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrNotByRow says that the effect of waiting commits on the rows of a tail cannot be worked out row by row.
-var ErrNotByRow = errors.New("all rows that the former primary wrote are compared, because Healer cannot tell which of them belong to commits that still wait for synchronous replication; no action is needed")
+var ErrNotByRow = errors.New("cannot tell which commits of the former primary were still waiting for synchronous replication; no action is needed: Healer checks all its recent writes instead")
 
 // maxWaitingBytes limits the changes of waiting commits that are kept in memory.
 const maxWaitingBytes = 64 << 20

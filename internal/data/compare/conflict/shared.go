@@ -96,8 +96,8 @@ func (v Version) writtenBy(node string) bool {
 // RenumberOn returns the advice for keeping both rows while the INSERT of one is still blocked. That INSERT is then skipped,
 // and the row arrives with its new number.
 func RenumberOn(node string) string {
-	return "to keep both rows, give each node its own numbers (docs/sequences.md#rows-with-one-number), then give the row on " + node +
-		" a new one: UPDATE ... SET COLUMN = DEFAULT"
+	return "to keep both rows, give each node its own numbers, then give the row on " + node +
+		" a new one with UPDATE ... SET COLUMN = DEFAULT; see docs/sequences.md#rows-with-one-number"
 }
 
 // Renumber is the advice for keeping all rows while replication is running. The UPDATE must not be replicated, because it

@@ -38,7 +38,7 @@ func (h *History) OwnCommits(ctx context.Context, node string, from topology.LSN
 
 func (h *History) commits(ctx context.Context, node string, from topology.LSN, counts func(origin string) bool, most int) (times []int64, _ error) {
 	if h == nil || from == 0 {
-		return nil, fmt.Errorf("cannot read the recent changes of %s from its WAL: Healer has no replication slot there, or no starting LSN for it, so it cannot tell from the WAL who wrote which row; healer verify still compares the rows", node)
+		return nil, notRetained(node)
 	}
 	log, err := h.open(ctx, from)
 	if err != nil {
@@ -46,7 +46,7 @@ func (h *History) commits(ctx context.Context, node string, from topology.LSN, c
 	}
 	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // it was only read
 	if log.From != from {
-		return nil, fmt.Errorf("cannot decode the WAL of %s from LSN %s: Healer's replication slot there retains it only from LSN %s", node, from, log.From)
+		return nil, fmt.Errorf("the WAL of %s from LSN %s is no longer retained, only that from LSN %s; no action is needed, as Healer goes on without it", node, from, log.From)
 	}
 	for m, err := range wal.NewReader(log.Stream).Changes(ctx) {
 		if err != nil {
@@ -61,4 +61,9 @@ func (h *History) commits(ctx context.Context, node string, from topology.LSN, c
 		}
 	}
 	return times, nil
+}
+
+// notRetained is the error for a node whose history slot is missing, or whose starting LSN is unknown.
+func notRetained(node string) error {
+	return fmt.Errorf("the recent WAL of %s cannot be read, because no history slot of Healer is known to retain it; Healer goes on without it", node)
 }

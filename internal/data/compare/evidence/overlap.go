@@ -16,7 +16,7 @@ import (
 // has changed. Tables without a key are left out. It fails if the node no longer has the WAL at from.
 func (h *History) Overlap(ctx context.Context, node string, authors map[string]string, from topology.LSN, late string) (map[topology.TableName]*TailTable, error) {
 	if h == nil || from == 0 {
-		return nil, fmt.Errorf("cannot read the recent changes of %s from its WAL: Healer has no replication slot there, or no starting LSN for it, so it cannot tell from the WAL who wrote which row; healer verify still compares the rows", node)
+		return nil, notRetained(node)
 	}
 	// Use a temporary History: h serves as evidence, and must cover all of the retained WAL.
 	part := NewHistory(func(ctx context.Context, _ topology.LSN) (Log, error) {

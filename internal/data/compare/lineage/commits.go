@@ -19,7 +19,7 @@ const (
 	quiet = 100_000
 )
 
-var errUndated = errors.New("this server is a promoted standby, and its commit timestamps do not show when it was promoted, which Healer needs to find the transactions that it missed; compare the nodes with healer verify")
+var errUndated = errors.New("the server's commit timestamps do not show the time of its promotion")
 
 // read collects the commit timestamps of the server and its peers. The server's are read again at the end, so that they
 // include every transaction that the peers have received from it since it started.
@@ -61,7 +61,7 @@ func (l *attempt) date(ctx context.Context) error {
 	}
 	i := slices.IndexFunc(l.self.Forks, func(f topology.Fork) bool { return f.Timeline == l.Timeline })
 	if i < 0 {
-		return errors.New("the server that now answers for this node was not a standby of the previous one (the previous timeline is not in its history): check that the right server was promoted")
+		return errors.New("the wrong server may have been promoted: the timeline that this node had before is not in its timeline history")
 	}
 	l.fork = l.self.Forks[i].SwitchLSN
 	at, err := l.Engine.ForkedAt(ctx, l.Node, l.fork)
@@ -76,7 +76,7 @@ func (l *attempt) date(ctx context.Context) error {
 	}
 	visible, err := l.Engine.Committed(ctx, l.Node)
 	if err == nil && !visible.After(at) {
-		err = errors.New("the promoted server's clock is behind the old primary's clock, so Healer cannot use commit timestamps to find the transactions that it missed: synchronize the clocks, and compare the nodes with healer verify")
+		err = errors.New("the promoted server's clock is behind that of its old primary, so their commit timestamps cannot be compared")
 	}
 	l.boundary, l.horizon = at.UnixMicro(), visible.UnixMicro()
 	return err

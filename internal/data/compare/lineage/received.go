@@ -158,7 +158,7 @@ func (l *attempt) readLog(
 ) (begins int64, err error) {
 	// Opening the WAL also writes to it. An agent in mode observe, which keeps no slots, must not do that.
 	if !slices.ContainsFunc(p.Slots, func(s topology.Slot) bool { return s.Kind != topology.SlotMesh && s.Kind != topology.SlotForeign }) {
-		return 0, errors.New(p.Name + " has no history slot (the replication slot with which Healer retains WAL), so its recent WAL cannot be read")
+		return 0, errors.New("the recent WAL of " + p.Name + " cannot be checked, because that node has no history slot to retain it")
 	}
 	log, err := history.Open(l.Engine, l.Servers[p.Name], p.Name)(ctx, 0)
 	if err != nil {

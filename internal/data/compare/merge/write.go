@@ -107,7 +107,7 @@ func (m *Reconciliation) equal(report rowsync.Report, last bool) error {
 			err = fmt.Errorf("%w; the first is row %s of table %s: %s", err, cmp.Or(d.Row, strings.Join(d.Key, ", ")), d.Table, d.Problem)
 		}
 		return &topology.Fault{
-			Class: topology.Permanent, Code: "diverged", Node: m.Node, Err: err, Hint: "make them equal by hand, on each node without replicating the change (docs/troubleshooting.md#changing-a-row-on-one-node), and run the command again",
+			Class: topology.Permanent, Code: "diverged", Node: m.Node, Err: err, Hint: "correct the rows that cause the error, and run the command again; docs/troubleshooting.md#changing-a-row-on-one-node shows how to change a row on one node only",
 		}
 	}
 	if report.Result == rowsync.Equal || !last {

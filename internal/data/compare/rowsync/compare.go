@@ -118,7 +118,7 @@ func (j *job) fit() bool { return j.report.Problem == "" && !j.leave }
 
 func (r *run) barrier(ctx context.Context) error {
 	if err := r.opts.Barrier(ctx); err != nil {
-		return fmt.Errorf("barrier: %w", err)
+		return fmt.Errorf("cannot compare rows until replication has caught up: %w", err)
 	}
 	return nil
 }

@@ -79,7 +79,7 @@ func (p part) barrier(m Mesh, obs topology.Observation) mesh.Barrier {
 func (p part) unchanged(ctx context.Context, m Mesh) error {
 	obs, _ := m.Fresh(ctx)
 	if now, _ := m.partOf(obs); !slices.Equal(now.nodes, p.nodes) || !maps.Equal(now.lacks, p.lacks) {
-		return errors.New("the comparison was abandoned, because the state of replication changed while it ran: the compared nodes may no longer have received the same transactions")
+		return errors.New("the comparison of a table was abandoned, because a node or subscription changed its state meanwhile; the agent repeats it later")
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 	}
 	v.owe()
 	if v.writes.Due() > 0 {
-		return false, errors.New("some recently written rows could not be compared between the nodes yet; the agent will try again later")
+		return false, errors.New("the last attempt left some recently written rows unchecked; the agent tries again by itself")
 	}
 	v.passed(obs)
 	if v.stale { // all that was read is compared, so the next round can switch to the new publications

@@ -62,7 +62,7 @@ func Open(path string) (*Memory, error) {
 			}
 		}
 		if schema == nil || !whole {
-			return New(), fmt.Errorf("file %s is damaged: it lacks part of the last schema that %s and %s had in common, from which Healer tells which node has run DDL since; healer schema sync --from NODE works without it", path, b.Node, b.Peer)
+			return New(), fmt.Errorf("file %s is damaged, so the last schema that %s and %s had in common is unknown", path, b.Node, b.Peer)
 		}
 		m.bases[Pair{b.Node, b.Peer}], m.turn = base{schema, b.Turn, seen, b.Whole}, max(m.turn, b.Turn)
 	}

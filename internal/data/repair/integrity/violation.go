@@ -44,7 +44,23 @@ func (c Check) violation(i int) *Violation {
 	return v
 }
 
+// Error describes the violation, and what an operator can do about it.
 func (v *Violation) Error() string {
+	if v.Referenced {
+		return v.fact() + ": first delete them, or give them another parent row"
+	}
+	return v.fact() + ": first repair or insert the parent row"
+}
+
+// WithoutRemedy returns the text of err for a caller that gives advice of its own.
+func WithoutRemedy(err error) string {
+	if v, is := errors.AsType[*Violation](err); is {
+		return strings.Replace(err.Error(), v.Error(), v.fact(), 1)
+	}
+	return err.Error()
+}
+
+func (v *Violation) fact() string {
 	with := func(columns []string) string {
 		if v.values == nil {
 			return ""
@@ -52,10 +68,10 @@ func (v *Violation) Error() string {
 		return " with (" + strings.Join(columns, ", ") + ")=(" + strings.Join(v.values, ", ") + ")"
 	}
 	if v.Referenced {
-		return fmt.Sprintf("on %s, rows of %s%s would lose their parent (foreign key %s): first delete them, or give them another parent row",
+		return fmt.Sprintf("on %s, rows of %s%s would lose their parent (foreign key %s)",
 			v.Node, v.Key.Child.Name, with(v.Key.ChildColumns), v.Key.Name)
 	}
-	return fmt.Sprintf("on %s, the row would lack its parent in %s%s (foreign key %s): first repair or insert the parent row",
+	return fmt.Sprintf("on %s, the row would lack its parent in %s%s (foreign key %s)",
 		v.Node, v.Key.Parent.Name, with(v.Key.ParentColumns), v.Key.Name)
 }
 

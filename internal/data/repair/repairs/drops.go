@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// unsaved is the hold on a DROP whose rows cannot be saved. notSaved is the prefix of its reason.
+	// unsaved is the hold on a DROP whose rows cannot be saved. notSaved is part of its reason.
 	unsaved  permit.Hold = "unsaved"
-	notSaved string      = "cannot be saved: "
+	notSaved string      = "cannot be saved"
 	// unsavedLimit is how long that hold lasts unless it is raised again. It expires because an operator may run the DROP by hand.
 	unsavedLimit = 15 * time.Minute
 )
@@ -29,7 +29,7 @@ func (r *Repair) AdmitUnsaved(what, why string) error {
 	if !r.Automatic() {
 		return &topology.Fault{
 			Code: permit.CodeHeld, Hint: "if you do not need the rows, drop it by hand",
-			Err: fmt.Errorf("%sthe rows of %s (%s). A migration drops it, but without a backup of its rows Healer does not repeat the drop", notSaved, what, why),
+			Err: fmt.Errorf("a migration has dropped %s on another node, but Healer does not drop it here, because its rows %s first: %s", what, notSaved, why),
 		}
 	}
 	g, of := r.gate, scope{table: topology.TableName{Name: what}} // each column of a table needs its own approval
@@ -38,7 +38,7 @@ func (r *Repair) AdmitUnsaved(what, why string) error {
 	if !g.has(control.RepairApproval, of.subject(unsaved)) {
 		return g.hold(of, unsaved, &topology.Fault{
 			Code: permit.CodeHeld,
-			Err:  fmt.Errorf("%sthe rows of %s (%s). A migration drops it, but without a backup of its rows Healer repeats the drop only after your approval (see healer repairs list)", notSaved, what, why),
+			Err:  fmt.Errorf("the rows of %s %s (%s), so the DROP that a migration ran on one node needs your approval before it runs on the others", what, notSaved, why),
 		})
 	}
 	return nil

@@ -55,7 +55,7 @@ func (g *Gate) hold(of scope, h permit.Hold, refusal *topology.Fault) error {
 	}
 	e, err := g.agent.Control.Set(e, time.Now())
 	if err != nil {
-		return fmt.Errorf("%s; this cannot be approved yet, because the agent failed to save the request for approval: %w", why, err)
+		return fmt.Errorf("the agent cannot store a request for your approval (%w); correct that, and it asks again. The request: %s", err, why)
 	}
 	g.agent.Held(heldOf(e))
 	return refusal
@@ -68,7 +68,7 @@ func heldOf(e control.Entry) topology.HeldRepair {
 		look = "healer verify lists the rows"
 	}
 	remedy := look + "; to let the repair continue"
-	if strings.HasPrefix(e.Reason, notSaved) {
+	if strings.Contains(e.Reason, notSaved) {
 		remedy = "to drop it permanently"
 	}
 	return topology.HeldRepair{ID: p.ID, Node: p.Node, Since: e.At, Why: e.Reason, Remedy: remedy + ": healer repairs approve " + p.ID}

@@ -81,7 +81,7 @@ func endWaits(ctx context.Context, s *postgres.Server) error {
 	if err != nil || len(pids) == 0 {
 		return err
 	}
-	return topology.Faultf(topology.Permanent, "quorum_unset", "the sessions with PIDs %v must end before synchronous replication is switched off, or they would report a successful commit that no other node has confirmed; "+
+	return topology.Faultf(topology.Permanent, "quorum_unset", "cannot switch synchronous replication off while the sessions with PIDs %v wait for it: their clients would be told that unreplicated commits are safe. "+
 		"Healer's role may not terminate them: do so as a superuser, with pg_terminate_backend", pids)
 }
 

@@ -66,8 +66,8 @@ func ParseAuthors(got Rows, node string, names map[string]string) (map[uint32]st
 		if other, taken := authors[id]; taken && other != author {
 			return nil, &topology.Fault{
 				Class: topology.Permanent, Code: "origin_ambiguous", Node: node,
-				Err:  fmt.Errorf("cannot tell which node wrote the commits with origin ID %d: Healer uses that ID for node %s, but another replication origin on this server also has the ID %d", id, author, id),
-				Hint: "drop that replication origin, or rename the node: its ID is a hash of its name",
+				Err:  fmt.Errorf("cannot tell the commits of node %s from those of %s, because both are recorded with origin ID %d", author, other, id),
+				Hint: fmt.Sprintf("if the entry of pg_replication_origin with roident %d is unused, drop it; otherwise rename node %s, whose ID is a hash of its name", id, author),
 			}
 		}
 		authors[id] = author

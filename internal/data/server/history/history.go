@@ -35,9 +35,9 @@ var (
 	// ErrNoSlot is in the error about a node on which no slot of Healer's keeps any WAL.
 	ErrNoSlot = errors.New("the node has no history slot (the replication slot with which Healer retains WAL), so its recent WAL cannot be read")
 	// ErrNoPublication is in the error about a node whose WAL cannot be decoded.
-	ErrNoPublication = errors.New("cannot decode this part of the node's WAL, because it is older than every publication or replication set on the node; to compare the rows, run healer verify")
+	ErrNoPublication = errors.New("this part of the WAL was written before any publication or replication set existed on the node, so it cannot be decoded; healer verify shows whether rows differ")
 
-	errMoved = errors.New("the replication slot that retains this WAL was advanced or dropped while Healer was making a temporary copy of the slot in order to read it; nothing was changed")
+	errMoved = errors.New("the replication slot that retains this WAL was advanced or dropped just as Healer began to read it; nothing was changed, and it is safe to try again")
 )
 
 const (

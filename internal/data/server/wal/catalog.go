@@ -144,8 +144,8 @@ func (c *Catalog) identify(ctx context.Context, attrs []attribute, p *Present) e
 		}
 		found, ok = align(columns, attrs)
 		if !ok {
-			p.Unclear = errors.Join(fmt.Errorf("the table was altered after these changes were written: it had the columns %q then and has %q now, "+
-				"and Healer cannot match the old columns to the new ones, so it cannot apply them from the WAL", p.Rel.Names(), p.Columns), err)
+			p.Unclear = errors.Join(fmt.Errorf("the changes in the WAL have the columns %q, "+
+				"and Healer cannot tell how they map to the table's current columns %q", p.Rel.Names(), p.Columns), err)
 			return nil
 		}
 	}

@@ -125,10 +125,10 @@ func (w *walsender) readSlot(ctx context.Context) (now slotState, err error) {
 	got, err := w.conn.Exec(ctx, `SELECT catalog_xmin, restart_lsn, pg_catalog.pg_current_wal_flush_lsn(), `+oldestSQL+`
 FROM pg_catalog.pg_replication_slots WHERE restart_lsn IS NOT NULL AND slot_name = `+db.QuoteLiteral(w.opts.Slot)).ReadAll()
 	if err == nil && len(got[0].Rows) == 0 {
-		err = errors.New("cannot read changes from the slot, because it has been dropped or invalidated (see wal_status in pg_replication_slots)")
+		err = errors.New("the slot has been dropped or invalidated; if wal_status in pg_replication_slots is \"lost\", raise max_slot_wal_keep_size")
 	}
 	if err != nil {
-		return now, fmt.Errorf("cannot read the state of replication slot %s on %s: %w", w.opts.Slot, w.opts.Node, err)
+		return now, fmt.Errorf("cannot go on reading replication slot %s on %s: %w", w.opts.Slot, w.opts.Node, err)
 	}
 	slot := got[0].Rows[0]
 	restart, badRestart := topology.ParseLSN(string(slot[1]))

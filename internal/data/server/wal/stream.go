@@ -222,7 +222,7 @@ func (s *Stream) Malformed(err error) error { return malformed(s.opts.Node, err)
 func malformed(node string, err error) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "stream_malformed", Node: node, Err: err,
-		Hint: "check in docs/engines.md that Healer supports this server's version and settings; if so, report a bug",
+		Hint: "docs/engines.md lists the supported versions and settings; report a bug only if this server meets them",
 	}
 }
 

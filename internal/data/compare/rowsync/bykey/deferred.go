@@ -40,7 +40,7 @@ func (v *Verifier) amongDeferred(ctx context.Context, t *Compared, rows []*Suspe
 	out := map[*Suspect]error{}
 	for _, s := range rows {
 		if d, waits := waiting[schema.Spelling(key, s.Key).ID()]; waits {
-			out[s] = fmt.Errorf("%s; the row cannot be repaired until this duplicate is resolved: see healer link heal --dry-run", d)
+			out[s] = fmt.Errorf("%s; that unique violation has to be resolved first, which healer link heal does (try it with --dry-run)", d)
 		}
 	}
 	return out, err

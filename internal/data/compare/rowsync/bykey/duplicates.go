@@ -7,6 +7,7 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/keyset"
+	"healer/internal/data/repair/integrity"
 )
 
 // Two live nodes may each have a different row with the same unique value, so that neither can be given the other's row. The
@@ -107,13 +108,13 @@ func (v *Verifier) resolveDuplicate(ctx context.Context, sides [2]refusal) error
 			return err
 		}
 		if loser.problem != nil {
-			why = fmt.Errorf("%w. To keep both rows, %s, and repair again", loser.problem, keepBoth)
+			why = fmt.Errorf("the older row cannot be deleted, because %s; %s", integrity.WithoutRemedy(loser.problem), keepBoth)
 		}
 	}
 	for _, f := range sides {
 		f.repairs = min(f.repairs, 1)
 		if why != nil {
-			f.problem, f.blockedBy = fmt.Errorf("%w; the duplicate is not resolved, and both rows stay: %w", f.err, why), f.other
+			f.problem, f.blockedBy = fmt.Errorf("%w. Each of the two rows stays on its own node: %w", f.err, why), f.other
 		}
 	}
 	if why == nil {
@@ -124,7 +125,7 @@ func (v *Verifier) resolveDuplicate(ctx context.Context, sides [2]refusal) error
 }
 
 // keepBoth tells an operator how to resolve a duplicate without losing either row.
-const keepBoth = "change the value in one of the two rows, on a node that has it"
+const keepBoth = "change the unique value in one of the two rows, on a node that has it"
 
 // unanswered returns an error that explains the question and how to answer it; nil if there is no question.
 func unanswered(ask conflict.Question) error {
@@ -133,9 +134,9 @@ func unanswered(ask conflict.Question) error {
 	case "":
 		return nil
 	case conflict.AskTime:
-		return fmt.Errorf("cannot tell which of the two rows with the same unique value was written later; %s --prefer NODE", remedy)
+		return fmt.Errorf("their commit timestamps do not show which of the two rows was written later; %s --prefer NODE", remedy)
 	default:
-		return fmt.Errorf("the conflict policy is \"stop\", so Healer does not choose between two rows with the same unique value; %s --conflicts last_update_wins", remedy)
+		return fmt.Errorf("the conflict policy is \"stop\", so Healer does not choose between the two rows; %s --conflicts last_update_wins", remedy)
 	}
 }
 

@@ -106,7 +106,7 @@ func (r *Replica) writeAt(ctx context.Context, by keyset.Stamp, sql string, para
 }
 
 func (r *Replica) repairFailed(err error) error {
-	return r.Wrap(fmt.Errorf("repair table %s: %w", r.Tab.Name, err))
+	return r.Wrap(fmt.Errorf("cannot repair table %s: %w", r.Tab.Name, err))
 }
 
 func (r *Replica) delete(key keyset.Key, old conflict.Version) (string, [][]byte) {

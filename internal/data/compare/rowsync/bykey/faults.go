@@ -21,6 +21,7 @@ func diverged(stuck []*Suspect) error {
 	}
 	if i := slices.IndexFunc(stuck, func(s *Suspect) bool { return s.problem != nil }); i >= 0 {
 		fault.Err = fmt.Errorf("%w; a repair failed: %w", fault.Err, stuck[i].problem)
+		fault.Hint = "correct that, then run the recovery again" // the problem says how, or names the constraint
 	}
 	return fault
 }
@@ -121,7 +122,7 @@ func Undecided(rows int, examples []string, flags string) *topology.Fault {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: RowsUndecided,
 		Err: fmt.Errorf("%d rows differ and were left alone, because nothing shows which version is right: %s", rows, strings.Join(examples, "; ")),
-		Hint: "choose the node whose versions of these rows are right, check the result with healer verify --config FILE --repair " + flags +
+		Hint: "look at these rows on each node, and choose the node whose versions are right; check the result with healer verify --config FILE --repair " + flags +
 			" --prefer NODE --dry-run, then run that without --dry-run",
 	}
 }
@@ -137,7 +138,7 @@ func Describe(why conflict.Reason, versions []RowVersion) string {
 		if !slices.Contains(digests, v.Digest) {
 			digests = append(digests, v.Digest)
 		}
-		written := "which has no commit timestamp"
+		written := "written at an unknown time"
 		if w := v.version().Write(); w.At != keyset.Unknown {
 			written = "written by " + db.Written(w)
 		}

@@ -98,7 +98,7 @@ func (t *Compared) readLots(ctx context.Context, all []*Suspect) ([]*Suspect, er
 			sql := "SELECT " + evidence.VersionOf("t.xmin", "count(*)") + r.joinCopies() + " GROUP BY k.i, t.tableoid, t.xmin"
 			err := r.ask(ctx, r.copies(sql, keysOf(all), func(i int, lot conflict.Version) { all[i].lots[at] = append(all[i].lots[at], lot) }))
 			if err != nil {
-				return fmt.Errorf("cannot read the commit timestamps of rows in a table without a key: %w", err)
+				return fmt.Errorf("cannot read the commit timestamps of the differing rows: %w", err)
 			}
 			var lots []*conflict.Version
 			for _, s := range all {

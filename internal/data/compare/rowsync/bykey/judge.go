@@ -18,7 +18,7 @@ func (v *Verifier) judgeAll(ctx context.Context, suspects []*Suspect) ([]*Suspec
 			return nil, err
 		}
 		if err := v.barrier(ctx); err != nil {
-			return nil, fmt.Errorf("barrier: %w", err)
+			return nil, fmt.Errorf("cannot compare rows until replication has caught up: %w", err)
 		}
 		if err := v.judgeTables(ctx, suspects); err != nil {
 			return nil, err

@@ -103,7 +103,7 @@ func (v *Verifier) giveUp(ctx context.Context, left []refusal) error {
 		case f.violates():
 			f.problem = f.err
 		case f.other != nil && violations[f.blocker()] != nil:
-			f.problem, f.blockedBy = fmt.Errorf("%w; the row that it conflicts with has to be repaired first, but that repair fails too: %w", f.err, violations[f.blocker()]), f.other
+			f.problem, f.blockedBy = fmt.Errorf("%w; that other row must be changed or deleted first, which is not possible either: %w", f.err, violations[f.blocker()]), f.other
 		case v.contests && f.valueTaken():
 			err = v.resolveUniqueClash(ctx, f)
 		case v.Policy.resolvesDuplicates && f.valueTaken():

@@ -71,8 +71,8 @@ func DeletedByAuthors(nodes []string) (out []Deletion) {
 func Unstamped(holder, lost string, since time.Time, remedy string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "timestamps_gone", Node: holder, Hint: remedy,
-		Err: fmt.Errorf("%s has no commit timestamps going back to %s, when the missing transactions of %s begin, so Healer cannot tell whether its rows are newer than the versions "+
-			"on other nodes. PostgreSQL drops commit timestamps when rows are frozen or track_commit_timestamp is turned off", holder, since.Format(time.RFC3339), lost),
+		Err: fmt.Errorf("cannot copy the changes of failed node %[3]s from %[1]s to the node that missed them: %[1]s has no commit timestamps going back to %[2]s, "+
+			"so Healer cannot tell which version of a row is newer. PostgreSQL drops commit timestamps when rows are frozen or track_commit_timestamp is turned off", holder, since.Format(time.RFC3339), lost),
 	}
 }
 
@@ -353,7 +353,7 @@ func (t *Compared) named(set RowSet) ([]*Suspect, error) {
 	named := map[string]bool{}
 	for i, k := range set.Keys {
 		if len(k) != len(t.On[0].Key) {
-			return nil, fmt.Errorf("cannot look up a row of table %s: its recorded key has %d values, but the table's key has %d columns; the primary key or replica identity may have been changed since", t.Name, len(k), len(t.On[0].Key))
+			return nil, fmt.Errorf("the primary key or replica identity of %s seems to have been changed after one of its rows was written: the row's key has %d values, but the table's key now has %d columns; compare the whole table with healer verify", t.Name, len(k), len(t.On[0].Key))
 		}
 		if id := schema.Spelling(t.On[0].Key, k).ID(); t.Whole || !named[id] {
 			s := &Suspect{Table: t, Key: k, Touch: &keyset.Row{}}

@@ -107,7 +107,7 @@ func (s *saving) flush(ctx context.Context) error {
 	s.saved, s.replaced, s.bytes = nil, nil, 0
 	if len(saved) > 0 {
 		if err := gate.Of(s.gate).Save(ctx, saved); err != nil {
-			return fmt.Errorf("rows of %s were not repaired, because their old versions could not be saved: %w", saved[0].Table, err)
+			return fmt.Errorf("table %s: %w", saved[0].Table, err)
 		}
 	}
 	if len(replaced) == 0 {

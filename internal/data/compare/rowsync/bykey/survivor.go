@@ -116,7 +116,7 @@ type nodeError struct {
 	err  error
 }
 
-func (e *nodeError) Error() string { return fmt.Sprintf("compare on %s: %v", e.node, e.err) }
+func (e *nodeError) Error() string { return fmt.Sprintf("on %s: %v", e.node, e.err) }
 
 func (e *nodeError) Unwrap() error { return e.err }
 

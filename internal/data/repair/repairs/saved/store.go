@@ -87,7 +87,7 @@ func (s *Store) reserve(more int64, isNew bool) error {
 	if s.used+more > s.MaxBytes {
 		return &topology.Fault{
 			Code: "repairs_full", Hint: "raise repairs.max_bytes, or move files that you no longer need out of that directory",
-			Err: fmt.Errorf("no rows are repaired, because their old versions cannot be saved: %s has %d bytes, %d more are needed, and repairs.max_bytes is %d",
+			Err: fmt.Errorf("no rows are repaired, because their old versions cannot be saved: directory %s has reached repairs.max_bytes (%d bytes used, %d more needed, limit %d)",
 				s.Dir, s.used, more, s.MaxBytes),
 		}
 	}
@@ -95,9 +95,15 @@ func (s *Store) reserve(more int64, isNew bool) error {
 	return nil
 }
 
+var errNoDirectory = errors.New("the operating system user has no home directory, below which a command saves them")
+
 func unsaved(err error) error {
+	hint := "check that this user can write to that directory, and that its disk is not full"
+	if errors.Is(err, errNoDirectory) {
+		hint = "set XDG_STATE_HOME to a directory that this user can write to"
+	}
 	return &topology.Fault{
-		Code: "repair_not_saved", Hint: "free space in that directory, and let this user write to it; a command run by hand saves under $XDG_STATE_HOME if that is set",
+		Code: "repair_not_saved", Hint: hint,
 		Err: fmt.Errorf("no rows are repaired, because their old versions cannot be saved: %w", err),
 	}
 }
@@ -156,7 +162,7 @@ func (w *Writer) Save(versions []gate.Saved) error {
 // begin gives the repair an ID that sorts by time, and encodes its header.
 func (w *Writer) begin(data *bytes.Buffer) (err error) {
 	if w.store.Dir == "" {
-		return errors.New("there is no directory to save rows in, because the operating system user has no home directory")
+		return errNoDirectory
 	}
 	w.about.At, w.about.Directory = time.Now().UTC(), w.store.Dir
 	w.about.ID = w.about.At.Format("20060102-150405-") + strings.ToLower(rand.Text()[:6])
