@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"healer/config"
@@ -138,7 +137,7 @@ func read(ctx context.Context, dsn conninfo.Params) (server, error) {
 	s, err := postgres.Open("", dsn.String())
 	if err != nil {
 		// The node has no name yet, so only the problem is shown.
-		return server{}, errors.New(strings.TrimPrefix(err.Error(), "dsn of node : "))
+		return server{}, errors.Unwrap(err)
 	}
 	defer s.Close()
 	var out server
