@@ -61,7 +61,7 @@ func post(ctx context.Context, client *http.Client, addr, path, token string, in
 	}
 	answer, err := io.ReadAll(io.LimitReader(res.Body, maxPage+1))
 	if err := errors.Join(err, res.Body.Close()); err != nil {
-		return fmt.Errorf("the response from %s was cut off, so the request may or may not have been carried out; healer status shows its effect: %w", addr, err)
+		return fmt.Errorf("the response from %s was cut off: %w", addr, err)
 	}
 	if res.StatusCode != http.StatusOK {
 		return refusal(addr, res.Status, answer)
@@ -94,7 +94,7 @@ func fetch(ctx context.Context, client *http.Client, addr, path string, codes []
 	}
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxPage+1))
 	if err := errors.Join(err, res.Body.Close()); err != nil {
-		return fmt.Errorf("the response from %s was cut off, so the request may or may not have been carried out; healer status shows its effect: %w", addr, err)
+		return fmt.Errorf("the response from %s was cut off: %w", addr, err)
 	}
 	if !slices.Contains(codes, res.StatusCode) {
 		return refusal(addr, res.Status, body)

@@ -138,7 +138,7 @@ func (e Entry) compare(o Entry) int {
 // validate returns what makes the entry unusable.
 func (e Entry) validate() error {
 	if !regexp.MustCompile(`^[a-z][a-z_.]{0,31}$`).MatchString(string(e.Kind)) {
-		return fmt.Errorf("kind %q is not a valid name for a request to the agents, such as \"maintenance\": "+
+		return fmt.Errorf("kind %q is not a valid type of request to the agents: "+
 			"use at most 32 lower-case letters, underscores and dots, beginning with a letter", e.Kind)
 	}
 	for _, f := range []struct {

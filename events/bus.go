@@ -77,7 +77,7 @@ func (f Filter) Check() error {
 		case t == "":
 			return fmt.Errorf("pattern %q of event kinds has an empty part before or after a dot", f.Kinds)
 		case t == ">" && i != len(tokens)-1:
-			return fmt.Errorf("pattern %q of event kinds has the wildcard > before its end: it is allowed only as the last part", f.Kinds)
+			return fmt.Errorf("pattern %q of event kinds is not valid, because the wildcard > may only be its last part", f.Kinds)
 		case t != "*" && t != ">" && !isToken(t):
 			return fmt.Errorf("in the pattern %q, the part %q is neither a lower-case name nor a wildcard, which must stand alone between dots", f.Kinds, t)
 		}

@@ -42,7 +42,7 @@ func TestFilterCheckNamesTheMistake(t *testing.T) {
 	for pattern, want := range map[string]string{
 		"node..failed": "empty part",
 		".":            "empty part",
-		"node.>.x":     "> before its end",
+		"node.>.x":     "may only be its last part",
 		"node.f*":      "is neither a lower-case name nor a wildcard",
 		"node. failed": "is neither a lower-case name nor a wildcard",
 		"coffee.*":     "matches no kind",

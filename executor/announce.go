@@ -281,7 +281,7 @@ func (r *run) publish(k events.Kind, data any, detail ...string) {
 		err = r.cfg.Publisher.Publish(e)
 	}
 	if err != nil {
-		r.log.Error("cannot publish an event", "kind", k, "err", err)
+		r.log.Error("cannot make or publish an event; replication and recoveries go on", "kind", k, "err", err)
 	}
 }
 

@@ -73,8 +73,8 @@ func (r *run) announceResult(data events.Verified, what ...string) {
 func Settled(agent string, at time.Time, p planner.Plan, last events.Event) (events.Event, error) {
 	var data events.Verified
 	if err := json.Unmarshal(last.Data, &data); err != nil {
-		return events.Event{}, fmt.Errorf("the result shown for the recovery of failed node %s may be out of date (healer status has the current state), "+
-			"because event %s cannot be read: %w", p.Node, last.ID, err)
+		return events.Event{}, fmt.Errorf("the final event for the recovery of failed node %s is built from its previous event, %s, which cannot be read (%w); "+
+			"healer status has the current state", p.Node, last.ID, err)
 	}
 	data.Survivors, data.Watermark, data.Unsent = p.Survivors, p.Watermark, p.Unsent
 	data.Remaining, data.Uncompared, data.Conflicts = nil, nil, nil

@@ -219,7 +219,7 @@ func (r *run) observe(ctx context.Context, p planner.Plan) (StepState, Result, e
 	}
 	if !next.Fenced && !newFences(p, next) {
 		return "", Result{}, topology.Faultf(topology.Transient, CodeNotFenced,
-			"the recovery is waiting until no subscription to the failed node %s has an apply worker; "+
+			"the recovery is waiting for the apply workers of the subscriptions to the failed node %s to exit; "+
 				"Healer has disabled those subscriptions and tries again by itself, so do not enable them", p.Node)
 	}
 	r.mu.Lock()

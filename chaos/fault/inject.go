@@ -49,7 +49,7 @@ func (a *Active) Heal(ctx context.Context) error {
 	for len(a.undo) > 0 {
 		last := a.undo[len(a.undo)-1]
 		if err := last(ctx); err != nil {
-			return fmt.Errorf("heal %s: %w", a.Fault, err)
+			return fmt.Errorf("cannot undo the fault %q: %w", a.Fault, err)
 		}
 		a.undo = a.undo[:len(a.undo)-1]
 	}

@@ -163,7 +163,7 @@ func (b *Bus) refuse(m outbox.Message, err error) error {
 	f := &topology.Fault{Class: topology.Transient, Code: "outbox_write", Hint: "check the disk of the agent's data directory: it may be full", Err: err}
 	switch {
 	case errors.Is(err, outbox.ErrFull):
-		f.Code, f.Hint = "outbox_full", "bring NATS back, see `healer status`; until then new events may be lost, but replication and recoveries go on"
+		f.Code, f.Hint = "outbox_full", "`healer status` shows what is wrong with NATS; until that is fixed, new events may be lost"
 	case errors.Is(err, outbox.ErrTooLarge):
 		f.Hint = "please report this as a bug"
 	}

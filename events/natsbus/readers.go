@@ -70,7 +70,7 @@ func (a *authenticator) consumerFor(conn *nats.Conn, name string, request []byte
 	err := json.Unmarshal(request, &asked)
 	if to := asked.Config.DeliverSubject; err == nil && to != "" && !strings.HasPrefix(to, nats.InboxPrefix) {
 		a.countRefusal(refusedPermission)
-		err = fmt.Errorf("your NATS client is read-only, so it may have events delivered only to its own inbox: give its JetStream consumer a deliver_subject that begins with %q", nats.InboxPrefix)
+		err = fmt.Errorf("your NATS client is read-only, so events can be delivered only to its own inbox: give its JetStream consumer a deliver_subject that begins with %q", nats.InboxPrefix)
 	}
 	if err != nil {
 		return json.Marshal(server.ApiResponse{

@@ -34,7 +34,7 @@ func (rep *reporter) publish(e events.Event, err error) {
 		err = rep.Publish(e)
 	}
 	if err != nil {
-		rep.log.Error("cannot publish an event", "kind", e.Kind(), "error", err)
+		rep.log.Error("cannot make or publish an event; replication and recoveries go on", "kind", e.Kind(), "error", err)
 	}
 }
 

@@ -56,8 +56,8 @@ func unlimitedWAL(f Facts, n topology.NodeState) []Finding {
 	}
 	return []Finding{{
 		Node: n.Name, Code: "wal_unlimited", Severity: Warning,
-		Detail: "retained WAL has no limit, and can fill the disk if another node stays down. The agent would derive one from the free space for pg_wal, but cannot measure that: " + why,
-		Remedy: "correct that, or set slots.max_bytes to half of the free space on that disk: docs/nodes.md#a-long-absence",
+		Detail: "retained WAL has no limit, and can fill the disk if another node stays down. The agent would derive a limit from the free space for pg_wal, but cannot measure that: " + why,
+		Remedy: "set slots.max_bytes to half of the free space on that disk, or let the agent measure it: docs/nodes.md#a-long-absence",
 	}}
 }
 

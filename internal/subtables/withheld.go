@@ -179,7 +179,7 @@ func (o Offer) Finding(tables []topology.TableName) topology.Finding {
 	}
 	f := topology.Finding{Code: harm.TableWithheld, Detail: fmt.Sprintf("%s does not receive the changes that %s makes to %s: ", o.To, o.From, Names(tables))}
 	if len(o.Gone) == 0 {
-		f.Detail += "each such table is no longer in publication " + strings.Join(o.Subscription.Publications, " or ")
+		f.Detail += "the cause is a table that is no longer in publication " + strings.Join(o.Subscription.Publications, " or ")
 		f.Remedy = fmt.Sprintf("on %s, create any table that was dropped, then run: ALTER PUBLICATION %s ADD TABLE %s; or, if the removal is intended, on %s: "+
 			"ALTER SUBSCRIPTION %s REFRESH PUBLICATION WITH (copy_data = false)",
 			o.From, postgres.Ident(o.Subscription.Publications[0]), list, o.To, postgres.Ident(o.Subscription.Name))

@@ -172,7 +172,7 @@ func (e *Engine) ForgetMark(ctx context.Context, node, other, name string) error
 		return err
 	}
 	if other == "" || markSubject(s.Database(), name) != other {
-		return topology.Faultf(topology.Permanent, "not_ours", "%s: refusing to drop replication origin %q: Healer did not create it for node %s", node, name, other)
+		return topology.Faultf(topology.Permanent, "not_ours", "%s: internal error (please report it as a bug): replication origin %q was not dropped, because it is not one that Healer created to track node %s", node, name, other)
 	}
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
 		have, err := postgres.LockMarks(ctx, tx, name)

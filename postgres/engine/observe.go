@@ -313,7 +313,8 @@ func historyFinding(timeline uint32, err error) topology.Finding {
 	return topology.Finding{
 		Code: "timeline_history", Blocking: true,
 		Detail: fmt.Sprintf("the history of timeline %d cannot be read: %v", timeline, err),
-		Remedy: "if the server refuses the connection, let Healer's role connect for replication (ALTER ROLE ... REPLICATION, pg_hba.conf)",
+		Remedy: "if the server refuses the connection, let Healer's role connect for replication (ALTER ROLE ... REPLICATION, pg_hba.conf); " +
+			"if the file is damaged, restore it in pg_wal from the WAL archive",
 	}
 }
 

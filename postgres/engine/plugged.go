@@ -125,7 +125,7 @@ func (t nodeDialect) survey(ctx context.Context, s *postgres.Server) ([]topology
 	default:
 		out = append(out, topology.Finding{
 			Code: "survey", Blocking: true, Detail: fmt.Sprintf("cannot check whether %s is set up as Healer needs: %v", p.Name(), err),
-			Remedy: "let Healer's role read the extension's schema",
+			Remedy: "if permission is denied, let Healer's role read the extension's schema; otherwise check its version against docs/engines.md",
 		})
 	}
 	return out, nil
@@ -189,7 +189,7 @@ func (e *Engine) sets(ctx context.Context, source, target, lost string) ([]strin
 	if len(out) > 0 {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "no_publication", Node: source,
-			Hint: "add the table to the same replication set on every node; if " + target + " lacks earlier changes to the table, as healer verify shows, rebuild that node",
+			Hint: "add the table to the same replication set on every node; if healer verify shows that " + target + " lacks earlier changes to the table, rebuild " + target,
 			Err:  fmt.Errorf("this node cannot supply the changes of failed node %s that %s has missed, because table %v is in none of this node's replication sets %q", lost, target, out[0].TableName, from.Publications),
 		}
 	}

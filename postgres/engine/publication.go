@@ -59,7 +59,7 @@ func (e *Engine) Publications(ctx context.Context, source, target, lost string) 
 	}
 	return nil, &topology.Fault{
 		Class: topology.Permanent, Code: "no_publication", Node: source,
-		Hint: "start the agent of " + source + ", which adds the table to publication " + pubAll + "; if " + target + " lacks earlier changes to the table, as healer verify shows, rebuild that node",
+		Hint: "start the agent of " + source + ", which adds the table to publication " + pubAll + "; if healer verify shows that " + target + " lacks earlier changes to the table, rebuild " + target,
 		Err:  fmt.Errorf("this node cannot supply the changes of failed node %s that %s has missed, because no publication here includes all rows and columns of table %v", lost, target, uncovered[0]),
 	}
 }

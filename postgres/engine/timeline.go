@@ -64,7 +64,7 @@ func parseHistory(text string) ([]topology.Fork, error) {
 		}
 		tli, err := strconv.ParseUint(fields[0], 10, 32)
 		if err != nil {
-			return nil, fmt.Errorf("invalid line %q in the timeline history file: it does not begin with a number; restore the file in pg_wal from the WAL archive", line)
+			return nil, fmt.Errorf("invalid line %q in the timeline history file: it does not begin with a number", line)
 		}
 		lsn, err := topology.ParseLSN(fields[1])
 		if err != nil {

@@ -74,9 +74,9 @@ func ambiguous(r reading, o id, other string) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "origin_ambiguous", Node: r.Node,
-		Err: fmt.Errorf("cannot tell which node wrote a transaction, because origin ID %d is ambiguous: it stands for replication origin %q, and also for %s", o.ID, o.Name, other),
-		Hint: fmt.Sprintf("if the entry of pg_replication_origin with roident %d is unused, drop it; "+
-			"otherwise recreate the node that has this node_id in spock.node under another name, because the ID is a hash of the name", o.ID),
+		Err: fmt.Errorf("cannot tell which node wrote a transaction, because the number %d in its commit record is ambiguous: Spock writes node IDs there, and PostgreSQL origin IDs; it stands for %s and for %s", o.ID, o.Name, other),
+		Hint: fmt.Sprintf("see which node has node_id %d in spock.node, and recreate it under another name, because that ID is a hash of the name; "+
+			"or, if no subscription uses the replication origin with roident %[1]d, drop that origin", o.ID),
 	}
 }
 

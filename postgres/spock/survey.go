@@ -53,7 +53,7 @@ func (Dialect) Survey() string {
 func (Dialect) Surveyed(raw []byte) ([]topology.Finding, error) {
 	var a answer
 	if err := json.Unmarshal(raw, &a); err != nil {
-		return nil, fmt.Errorf("cannot parse the result of Healer's query of the spock catalog tables (check that this Spock version is supported): %w", err)
+		return nil, fmt.Errorf("cannot parse the result of Healer's query of the spock catalog tables: %w", err)
 	}
 	var out []topology.Finding
 	add := func(wrong, blocking bool, code, remedy, format string, args ...any) {

@@ -137,7 +137,7 @@ func (f runFlags) run(cmd *cobra.Command, c *config.Config, s *scenario.Scenario
 	}, s)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return fmt.Errorf("the chaos run was interrupted, and could not undo all the faults that it had injected; undo these by hand: %w", err)
+		return fmt.Errorf("the chaos run was interrupted, and some of the faults that it had injected are still in effect; healer chaos faults describes each, so that you can undo it by hand: %w", err)
 	case ctx.Err() != nil:
 		return interrupted()
 	}

@@ -59,7 +59,7 @@ With --role it needs no configuration file. docs/privileges.md explains each gra
 		}
 		switch {
 		case !grants.Valid(*role):
-			return Usage(cmd, fmt.Errorf("--role %q is not a valid role name", *role))
+			return Usage(cmd, fmt.Errorf("--role %q is not a valid role name: it must have 1 to 63 bytes, and must not be reserved, as public, none and names that begin with pg_ are", *role))
 		case *out == "json":
 			return WriteJSON(cmd.OutOrStdout(), granted{c.Cluster, c.Names(), *role, statements})
 		case *out != "text":

@@ -89,7 +89,7 @@ func (a App) secure(cmd *cobra.Command, file string, renew, dry bool) (*hostfile
 func PlanHosts(file string, text []byte, check config.DSNCheck, renew bool) (*hostfiles.Plan, error) {
 	c, err := config.Parse(file, text, check)
 	if err != nil || c.Secrets == "" {
-		return nil, Hint(fmt.Errorf("cannot add the setting `secrets` to configuration file %s automatically", file), "add the top-level line `secrets: secrets`, which names the directory for them, and run `healer secure` again")
+		return nil, Hint(fmt.Errorf("cannot add the setting `secrets` to configuration file %s automatically", file), "add the top-level line `secrets: secrets`, which says that keys and tokens are in the directory ./secrets, and run `healer secure` again")
 	}
 	return hostfiles.Make(hostfiles.Options{
 		File: file, Text: text, Config: c, Target: filepath.Dir(hostfiles.Installed), Renew: renew, Now: time.Now(),

@@ -103,5 +103,5 @@ func (a App) steerAgents(cmd *cobra.Command, f steerFlags,
 			return api.Controlled{}, no
 		}
 	}
-	return api.Controlled{}, &hinted{code: exitError, err: errors.New("no agent accepted the command" + said.String()), hint: hint}
+	return api.Controlled{}, &hinted{code: exitError, err: errors.New("no agent has confirmed the command; see healer status before you repeat it" + said.String()), hint: hint}
 }

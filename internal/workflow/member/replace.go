@@ -135,7 +135,7 @@ func (r *replacing) check(ctx context.Context) error {
 		return r.rowsLoadable(ctx)
 	}
 	if ladder.Begun(r.Observation, r.node) || r.Fill.UnlessMoved && r.applied(r.Observation) != r.applied(r.seen) {
-		return topology.Faultf(topology.Conflict, "not_parted", "the rebuild was cancelled, because %s is applying changes from %s again; no action is needed", r.node, r.source)
+		return topology.Faultf(topology.Conflict, "not_parted", "the rebuild was cancelled, because replication to %s from %s has resumed; no action is needed", r.node, r.source)
 	}
 	var outgoing []engine.Pair
 	for _, p := range r.peers {

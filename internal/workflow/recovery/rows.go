@@ -201,7 +201,7 @@ func (r *Run) checkTablesComparable(ctx context.Context, p planner.Plan, l *gap.
 		return nil
 	}
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "rows_uncovered", Node: l.Target, Hint: "healer node rebuild " + l.Target + " --dry-run",
+		Class: topology.Permanent, Code: "rows_uncovered", Node: l.Target, Hint: "rebuild the node: healer node rebuild " + l.Target + " --dry-run",
 		Err: fmt.Errorf("%s has missed changes of failed node %s, and cannot copy them from %s, because these tables are not fully replicated between %[1]s and %[3]s: %[4]s",
 			l.Target, p.Node, l.Source, strings.Join(uncovered, ", ")),
 	}

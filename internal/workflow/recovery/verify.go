@@ -86,9 +86,10 @@ func (r *Run) atWatermark(ctx context.Context, p planner.Plan) error {
 		if (lagged && at < lane.To) || (!lagged && at != sub.Progress) {
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "off_watermark", Node: node,
-				Hint: "replication origin " + sub.Origin + " was changed by hand or by another program: stop that, then run healer verify",
-				Err: fmt.Errorf("the recovery of %s cannot finish, because something other than Healer has moved this node's replication origin for it to LSN %s: "+
-					"it was at %s when the subscription was disabled, and all surviving nodes should now be at %s", p.Node, at, sub.Progress, p.Watermark),
+				Hint: "find and stop whatever changes replication origin " + sub.Origin + "; then compare the surviving nodes with healer verify, " +
+					"and rebuild this node if it lacks rows",
+				Err: fmt.Errorf("the recovery of %s cannot finish, because something other than Healer has moved this node's replication origin for it: "+
+					"it is at LSN %s, but should be at %s", p.Node, at, p.Watermark),
 			}
 		}
 		return nil

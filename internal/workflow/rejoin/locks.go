@@ -32,7 +32,7 @@ func (r *Run) blockRecoveries(ctx context.Context, p planner.Plan) error {
 			return &topology.Fault{
 				Class: topology.Conflict, Code: string(planner.RecoveryUnfinished), Node: node,
 				Hint: "nothing to do: the agents finish the recovery first, and then the rejoin",
-				Err:  fmt.Errorf("%s cannot rejoin yet: Healer is still replaying its last transactions on %s, which missed them", p.Node, node),
+				Err:  fmt.Errorf("%s cannot rejoin yet: %s missed the last transactions of %[1]s, and Healer is still replaying them there", p.Node, node),
 			}
 		}
 	}

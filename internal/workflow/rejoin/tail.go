@@ -339,7 +339,7 @@ func (t *tailAttempt) since(ctx context.Context) (int64, error) {
 		}
 	}
 	if since == math.MaxInt64 {
-		return 0, fmt.Errorf("no other node has a record of the point at which the former primary %s was replaced", t.plan.Node)
+		return 0, fmt.Errorf("the unreplicated transactions of the former primary %s are saved instead of applied, because no other node has recorded the LSN at which the failover happened", t.plan.Node)
 	}
 	return since, nil
 }

@@ -169,7 +169,7 @@ func (r *Run) doubtsLeft(ctx context.Context) error {
 	if all == nil {
 		return nil
 	}
-	all.Hint = "check these rows, and correct any unconverted or missing value (on any node); when all are correct, run " + all.Hint
+	all.Hint = "check these rows, and correct any unconverted or missing value (on any node); when all are correct, clear this warning " + all.Hint
 	return all
 }
 
@@ -260,5 +260,5 @@ func rowsWith(columns []string, keys []keyset.Key) string {
 // dismissHint returns the statement with which an operator removes all marks for rows in doubt in m's table and column.
 func (r *Run) dismissHint(node string, m mark.Schema) string {
 	prefix := mark.DoubtsOf(r.Servers[node].Database(), m.Table, m.Column)
-	return fmt.Sprintf("check these rows, and UPDATE those that are wrong; when all are right, clear this warning on %s: SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin WHERE starts_with(roname, %s)", node, db.QuoteLiteral(prefix))
+	return fmt.Sprintf("on %s: SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin WHERE starts_with(roname, %s)", node, db.QuoteLiteral(prefix))
 }

@@ -14,7 +14,7 @@ import (
 // The reasons why a message is refused.
 var (
 	// ErrFull says that the bounds of the outbox are reached.
-	ErrFull = errors.New("the agent's queue for events that NATS has not accepted yet is full")
+	ErrFull = errors.New("NATS is not accepting events, and the agent's queue for them is full")
 	// ErrTooLarge says that one message exceeds the size of a frame.
 	ErrTooLarge = errors.New("an event is too large to be queued for NATS, so it may be missing from `healer events tail` and hooks")
 	// ErrClosed says that the outbox was closed.
@@ -240,7 +240,7 @@ func (b *Box) Read(e Entry) (Message, error) {
 		err = errTorn
 	}
 	if err != nil {
-		return Message{}, fmt.Errorf("an event that waited to be sent to NATS cannot be read back from file %s at offset %d; check that disk: %w", e.seg.path, e.off, err)
+		return Message{}, fmt.Errorf("a queued event cannot be read back from file %s at offset %d (%w): check that disk", e.seg.path, e.off, err)
 	}
 	return f.msg, nil
 }

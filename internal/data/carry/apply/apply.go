@@ -295,7 +295,7 @@ func (a *applier) answer(o op, tag pgconn.CommandTag) error {
 	case wal.MsgBegin:
 	case wal.MsgCommit:
 		if tag.String() != "COMMIT" {
-			return fmt.Errorf("the transaction was not committed: the server answered COMMIT with %s", tag)
+			return fmt.Errorf("internal error (please report it as a bug): the server answered COMMIT with %s, so the transaction was not applied", tag)
 		}
 		a.s.progress = o.lsn
 		a.report.Applied++

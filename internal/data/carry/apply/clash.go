@@ -150,7 +150,8 @@ func (a *applier) applyAlone(ctx context.Context, c *Change, key keyset.Key) err
 			return nil
 		}
 	}
-	return a.fail(ctx, a.s.wrap(fmt.Errorf("the replay has stopped before transaction %s, because one of its changes violates unique constraints together with more than %d existing rows, too many to resolve automatically: change or delete those rows on this node", o.lsn, maxClashes)))
+	return a.fail(ctx, a.s.wrap(fmt.Errorf("the replay has stopped before transaction %s, because its row (%s) of table %s conflicts with more than %d existing rows, "+
+		"too many to resolve automatically: the server log names the constraint; change or delete those rows on this node", o.lsn, o.Table.rowName(o.key), o.Table.Rel.Table, maxClashes)))
 }
 
 // resolveClash resolves a clash within the transaction. It either deletes the blocking row, or skips the change and returns

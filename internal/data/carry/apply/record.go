@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -56,7 +57,7 @@ func (a *applier) explainRecord(err error) error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "change_rejected", Node: a.s.Target.Node,
-		Hint: "on " + a.s.Target.Node + ", create the object that this DDL needs, or correct the rows on which it fails. " + pg.Hint,
+		Hint: strings.TrimSpace("on " + a.s.Target.Node + ", create the object that this DDL needs, or correct the rows on which it fails. " + pg.Hint),
 		Err:  fmt.Errorf("cannot run the DDL in transaction %s of %s: %w", a.lsn, a.s.Target.Origin, err),
 	}
 }

@@ -59,7 +59,8 @@ func (s *Stores) room() error {
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "store_failed", Hint: "let " + s.Node + " catch up with the primary, or free space on that disk",
-		Err: fmt.Errorf("the agent has no room to store more of the primary's commits: directory %s holds %d MiB, and %d MiB are free on its disk", s.Dir, used>>20, free>>20),
+		Err: fmt.Errorf("the agent has stopped storing the primary's commits: directory %s holds %d MiB, and may hold neither more than %d MiB "+
+			"nor more than is still free on its disk, which is %d MiB", s.Dir, used>>20, MaxBytes>>20, free>>20),
 	}
 }
 

@@ -187,8 +187,8 @@ func (r *replay) obstacle(m migration, doubt string) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: MigrationUnclear, Node: r.gap.Source,
 		Err: fmt.Errorf("table %s was altered on %s before %s had applied all earlier changes to it: %w", m.now.Rel.Table, r.gap.Source, r.node, m.unclear()),
-		Hint: "finish the migration on all survivors, then copy the affected rows instead of replaying the transactions: healer recovery run --failed " +
-			r.gap.Origin + " --rows --dry-run",
+		Hint: "make the same ALTER TABLE on all surviving nodes; then copy the rows of failed node " + r.gap.Origin +
+			" instead of replaying its transactions, which this command previews: healer recovery run --failed " + r.gap.Origin + " --rows --dry-run",
 	}
 }
 

@@ -85,7 +85,8 @@ func (l *backlogPass) presentChange(ctx context.Context, b *apply.Table, m *wal.
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot replay a change to table %s, because a column type was altered later, and the value in the change does not fit the new type: %w", b.Rel.Table, err)
+		return nil, fmt.Errorf("a row of table %s was written before a column's type was altered, and cannot be converted to the new type (%w); "+
+			"if its value does not fit, rebuild the node that lacks the row: healer node rebuild %s --dry-run", b.Rel.Table, err, l.node)
 	}
 	return m, nil
 }

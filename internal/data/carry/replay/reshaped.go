@@ -97,7 +97,7 @@ func (l *backlogPass) reshape(ctx context.Context, f *relation) error {
 		return &topology.Fault{
 			Code: MigrationUnclear, Node: l.gap.Source,
 			Err:  fmt.Errorf("table %s was altered on %s before %s had applied all earlier changes to it: %w", now.Rel.Table, l.gap.Source, l.node, m.unclear()),
-			Hint: "give the table its old columns on " + l.node + " until that node has caught up; or rebuild that node: healer node rebuild " + l.node + " --dry-run",
+			Hint: "if the table was altered on " + l.node + " too, undo that there until it has caught up; otherwise rebuild that node: healer node rebuild " + l.node + " --dry-run",
 		}
 	}
 	f.named = m.forTarget()

@@ -125,7 +125,7 @@ func (a *commitTimestampCheck) close(ctx context.Context, g Gap, last topology.L
 	if err != nil {
 		return false, err
 	}
-	return false, a.explain(ctx, g, left, "they changed no row there, or their tables are not published")
+	return false, a.explain(ctx, g, left, "either their tables are not published there, so that rows may be missing, or they changed nothing there")
 }
 
 // explain returns a Fault if any of the given transactions comes from the origin and is missing on the target.

@@ -72,7 +72,7 @@ func (w *Writer) Append(message []byte) error {
 		message[0] |= streamed
 	}
 	if !wellFormed(message) || !w.add(message) {
-		return fmt.Errorf("cannot store the replication stream from the primary: it has a malformed or unexpected pgoutput message (type %.1q, %d bytes)", message, len(message))
+		return fmt.Errorf("the agent cannot store the primary's commits, because it does not understand a pgoutput message (type %.1q, %d bytes); please report this as a bug, with the server's version", message, len(message))
 	}
 	switch {
 	case w.out.size()+frameHeader >= segmentSize:

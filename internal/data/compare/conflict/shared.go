@@ -96,7 +96,7 @@ func (v Version) writtenBy(node string) bool {
 // RenumberOn returns the advice for keeping both rows while the INSERT of one is still blocked. That INSERT is then skipped,
 // and the row arrives with its new number.
 func RenumberOn(node string) string {
-	return "to keep both rows, give each node its own numbers, then give the row on " + node +
+	return "to keep both rows, give each node its own numbers from the sequence, then give the row on " + node +
 		" a new one with UPDATE ... SET COLUMN = DEFAULT; see docs/sequences.md#rows-with-one-number"
 }
 

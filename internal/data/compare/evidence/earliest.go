@@ -65,5 +65,5 @@ func (h *History) commits(ctx context.Context, node string, from topology.LSN, c
 
 // notRetained is the error for a node whose history slot is missing, or whose starting LSN is unknown.
 func notRetained(node string) error {
-	return fmt.Errorf("the recent WAL of %s cannot be read, because no history slot of Healer is known to retain it; Healer goes on without it", node)
+	return fmt.Errorf("the recent WAL of %s cannot be read, because no replication slot of Healer is known to retain it; no action is needed, as Healer goes on without it", node)
 }

@@ -19,7 +19,7 @@ const (
 	quiet = 100_000
 )
 
-var errUndated = errors.New("the server's commit timestamps do not show the time of its promotion")
+var errUndated = errors.New("the server's commit timestamps do not show which commits are from before the promotion, which Healer needs to know")
 
 // read collects the commit timestamps of the server and its peers. The server's are read again at the end, so that they
 // include every transaction that the peers have received from it since it started.

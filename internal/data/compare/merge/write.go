@@ -107,7 +107,7 @@ func (m *Reconciliation) equal(report rowsync.Report, last bool) error {
 			err = fmt.Errorf("%w; the first is row %s of table %s: %s", err, cmp.Or(d.Row, strings.Join(d.Key, ", ")), d.Table, d.Problem)
 		}
 		return &topology.Fault{
-			Class: topology.Permanent, Code: "diverged", Node: m.Node, Err: err, Hint: "correct the rows that cause the error, and run the command again; docs/troubleshooting.md#changing-a-row-on-one-node shows how to change a row on one node only",
+			Class: topology.Permanent, Code: "diverged", Node: m.Node, Err: err, Hint: "healer verify lists the rows; correct them, and run the command again; docs/troubleshooting.md#changing-a-row-on-one-node shows how to change a row on one node only",
 		}
 	}
 	if report.Result == rowsync.Equal || !last {

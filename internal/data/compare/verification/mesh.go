@@ -143,7 +143,7 @@ func (m Mesh) confirm(ctx context.Context, compared ...rowsync.Spec) error {
 		case now.Problem != "":
 			return errors.New(now.Problem)
 		case !reflect.DeepEqual(now, was):
-			return fmt.Errorf("the comparison of table %s was discarded, because its publications or subscriptions changed while it ran", was.Name)
+			return fmt.Errorf("the comparison of table %s was discarded, because its publications or subscriptions changed while it ran; the agent repeats it later", was.Name)
 		}
 	}
 	return nil

@@ -35,7 +35,7 @@ func MayAdd(ctx context.Context, n topology.NodeState, source *postgres.Server) 
 	if err != nil || !state.Settings.Record {
 		return err
 	}
-	fault.Err = fmt.Errorf("%s is not set up to replay the DDL of %s, which Healer's event triggers record: %w", n.Name, source.Name(), fault.Err)
+	fault.Err = fmt.Errorf("cannot set up %s to replicate the DDL of %s: %w", n.Name, source.Name(), fault.Err)
 	return fault
 }
 

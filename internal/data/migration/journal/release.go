@@ -38,7 +38,7 @@ func CannotApply(n topology.NodeState) *topology.Fault {
 	if major := n.Version / 10000; n.Engine == "" && major > newestMajor {
 		return &topology.Fault{
 			Class: topology.Permanent, Code: CodeUntested, Node: n.Name,
-			Err:  fmt.Errorf("the event triggers write to the system catalogs, and have not been tested on PostgreSQL %d", major),
+			Err:  fmt.Errorf("the event triggers of Healer have not been tested on PostgreSQL %d", major),
 			Hint: fmt.Sprintf("install a version of Healer that supports PostgreSQL %d", major),
 		}
 	}

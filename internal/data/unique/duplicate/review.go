@@ -328,11 +328,11 @@ func Referenced(incoming []schema.ForeignKey, key []string, from, to integrity.R
 		for _, name := range f.ParentColumns {
 			switch _, stored := from[name]; {
 			case f.Period, !stored:
-				return nil, fmt.Errorf("the rows of %s cannot be pointed at the merged row, "+
-					"because their foreign key %s uses PERIOD or references a generated column", f.Child.Name, f.Name)
+				return nil, fmt.Errorf("two rows with the same unique value cannot be merged, because the rows of %s that reference them cannot be updated: "+
+					"their foreign key %s uses PERIOD or references a generated column; give one of the two rows another value", f.Child.Name, f.Name)
 			case slices.Contains(key, name), from[name] == nil:
 			case to[name] == nil:
-				return nil, fmt.Errorf("the merged row would have NULL in column %s, which a foreign key of table %s references", name, f.Child.Name)
+				return nil, fmt.Errorf("two rows with the same unique value cannot be merged, because the one to be kept has NULL in column %s, by which rows of %s reference the other; give one of the two rows another value", name, f.Child.Name)
 			case out == nil:
 				out = map[string][2]string{}
 				fallthrough

@@ -122,7 +122,7 @@ func Undecided(rows int, examples []string, flags string) *topology.Fault {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: RowsUndecided,
 		Err: fmt.Errorf("%d rows differ and were left alone, because nothing shows which version is right: %s", rows, strings.Join(examples, "; ")),
-		Hint: "look at these rows on each node, and choose the node whose versions are right; check the result with healer verify --config FILE --repair " + flags +
+		Hint: "look at these rows on each node, and choose the node whose versions are right; preview the repair with healer verify --config FILE --repair " + flags +
 			" --prefer NODE --dry-run, then run that without --dry-run",
 	}
 }

@@ -172,7 +172,7 @@ func (v *Verifier) undo(ctx context.Context, like gate.Saved, rows []*undoing) e
 	}
 	if i := slices.IndexFunc(like.Compared, func(c string) bool { return !slices.Contains(t.Columns, c) }); i >= 0 {
 		for _, u := range rows {
-			u.State, u.Problem = UndoRefused, fmt.Errorf("the repair of this row is not undone: Healer cannot tell whether the row has changed since the repair, because column %q no longer exists on all nodes", like.Compared[i])
+			u.State, u.Problem = UndoRefused, fmt.Errorf("cannot undo the repair of this row: column %q is missing on some nodes, so Healer cannot tell whether the row has changed since", like.Compared[i])
 		}
 		return nil
 	}
@@ -232,7 +232,7 @@ func (v *Verifier) keepMoved(ctx context.Context, t *Compared, rows []*undoing) 
 	}
 	for i, u := range moved {
 		if old[i].missing() {
-			u.State, u.Problem = UndoRefused, errors.New("this row's repair, which changed its primary key, is not undone, because the row cannot be inserted again under its old key; correct it by hand")
+			u.State, u.Problem = UndoRefused, errors.New("cannot undo the repair of this row, which changed its primary key, because inserting the row under its old key failed; healer repairs show prints the old row, so that you can restore it by hand")
 		}
 	}
 	return nil

@@ -322,7 +322,7 @@ func (v *Verifier) fault() error {
 		return &topology.Fault{
 			Class: topology.Permanent, Code: "conflict_stopped",
 			Err:  fmt.Errorf("%d rows differ between the survivors: %s", len(v.stuck), list(v.stuck)),
-			Hint: "make the named rows equal by hand (docs/troubleshooting.md#changing-a-row-on-one-node) or change the setting recovery.conflicts, then run the recovery again",
+			Hint: "make the named rows equal by hand (docs/troubleshooting.md#changing-a-row-on-one-node) or set recovery.conflicts to last_update_wins, then run the recovery again",
 		}
 	case slices.ContainsFunc(v.stuck, (*Suspect).undecided):
 		return v.undecided()
