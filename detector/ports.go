@@ -75,7 +75,7 @@ type Gossip interface {
 
 // ErrAgentGone is what Tell returns when the member's host refuses the connection,
 // as opposed to a host that does not answer.
-var ErrAgentGone = errors.New("the other agent is not running: its host refuses connections to its gossip port")
+var ErrAgentGone = errors.New("another node's agent is not running: its host refuses connections to its gossip port")
 
 // Inbox is what a Gossip delivers to. Its methods are called under the Gossip's
 // own locks: they never block and never call back into the Gossip.

@@ -88,7 +88,7 @@ func (r *run) note(e Entry) {
 	e.Seq, e.At, e.Run, e.Recovery, e.Agent = r.seq, r.cfg.Now().UTC(), r.id, r.initial.ID, r.cfg.Agent
 	e.Node, e.Incarnation = r.initial.Node, r.initial.Incarnation
 	if err := r.cfg.Journal.Record(e); err != nil {
-		r.log.Error("cannot save or publish the progress of this run, which goes on", "err", err)
+		r.log.Error("cannot save or share an entry of the recovery history; the recovery goes on", "err", err)
 	}
 }
 

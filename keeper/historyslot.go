@@ -119,7 +119,7 @@ func (l *historySlotLoop) act(ctx context.Context, a historySlotAction, t topolo
 	}
 	if a.mark != t.Marked {
 		if err := l.store.MarkHistory(ctx, a.mark); err != nil {
-			return fmt.Errorf("cannot record the slot's starting LSN on the server (the agent tries again): %w", err)
+			return fmt.Errorf("cannot record the replication slot's starting LSN on the server (the agent tries again): %w", err)
 		}
 	}
 	if a.create {

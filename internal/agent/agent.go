@@ -188,7 +188,7 @@ func (p *parts) close(log *slog.Logger) error {
 		err := c.end(ctx)
 		log.Debug("part has stopped", "part", c.part, "took", time.Since(began))
 		if err != nil {
-			errs = append(errs, fmt.Errorf("while the agent was stopping its %s: %w", c.part, err))
+			errs = append(errs, fmt.Errorf("the agent did not stop its %s cleanly: %w", c.part, err))
 		}
 		cancel()
 	}

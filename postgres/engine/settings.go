@@ -189,7 +189,7 @@ func (e *Engine) applies(ctx context.Context, s *postgres.Server, subscription, 
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "apply_denied", Node: s.Name(), Hint: "on " + s.Name() + ": " + fix,
-		Err: fmt.Errorf("subscription %q belongs to role %q, which cannot SET ROLE to the owner of table %s, and so may not apply changes to it; this affects %d tables", subscription, owner, denied[0].TableName, len(denied)),
+		Err: fmt.Errorf("subscription %q belongs to role %q, which lacks the privileges to apply changes to table %s; this affects %d tables", subscription, owner, denied[0].TableName, len(denied)),
 	}
 }
 

@@ -103,7 +103,7 @@ func Resolve(p conninfo.Params) (conninfo.Params, error) {
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("it names a service, but the service file (servicefile, PGSERVICEFILE or ~/.pg_service.conf) cannot be opened: %w", reason(err))
+		return nil, fmt.Errorf("the dsn names a service, but the service file (servicefile, PGSERVICEFILE or ~/.pg_service.conf) cannot be opened: %w", reason(err))
 	}
 	return p.Without("service", "servicefile").FromService(name, string(text))
 }
@@ -200,7 +200,7 @@ func refusal(p conninfo.Params, err error) error {
 	if inner := errors.Unwrap(err); inner != nil {
 		return inner
 	}
-	return errors.New("one of the environment variables that complete it, such as PGPORT or PGSSLMODE, has an invalid value: check those that begin with PG")
+	return errors.New("an environment variable that completes the dsn, such as PGPORT or PGSSLMODE, has an invalid value: check those that begin with PG")
 }
 
 // Options are the settings in which sessions differ.

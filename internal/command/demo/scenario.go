@@ -54,7 +54,7 @@ func (r *run) story(ctx context.Context) error {
 	for _, s := range r.steps() {
 		begin := time.Now()
 		r.view.Show(show.Step{At: r.now(), Name: s.name, What: s.says})
-		step, cancel := context.WithTimeoutCause(ctx, s.limit, fmt.Errorf("it took longer than %s", s.limit))
+		step, cancel := context.WithTimeoutCause(ctx, s.limit, fmt.Errorf("the demo's time limit of %s for this step has passed", s.limit))
 		said, err := s.do(step)
 		cancel()
 		end := show.Step{At: r.now(), Name: s.name, What: said, Ended: true, Took: time.Since(begin)}

@@ -28,7 +28,7 @@ func (w *walk) settle(ctx context.Context) error {
 			if l.err == nil && l.local() && !l.from.has(l.Slot) {
 				l.err = &topology.Fault{
 					Hint: "change the subscription's host to an address that means the same server on every host, with ALTER SUBSCRIPTION ... CONNECTION",
-					Err:  fmt.Errorf("from this host, that local address leads to a different server, which has no replication slot %q", l.Slot),
+					Err:  fmt.Errorf("the subscription's host is a local address, which from this machine leads to a different server: that one has no replication slot %q", l.Slot),
 				}
 			}
 			if l.err != nil {

@@ -281,8 +281,8 @@ func (d *ran) verdict(ctx context.Context) error {
 		}
 	case d.Outcome.State == executor.Yielded:
 		return &topology.Fault{
-			Class: topology.Conflict, Code: "yielded", Err: fmt.Errorf("another recovery is running: %w", d.err),
-			Hint: "to wait for its result, use healer recovery run --wait",
+			Class: topology.Conflict, Code: "yielded", Err: fmt.Errorf("this run has stopped, and left the work to a later or concurrent one: %w", d.err),
+			Hint: "run the command again in a moment; healer recovery run does that by itself with --wait",
 		}
 	case d.again:
 		return &topology.Fault{Code: "failed", Err: d.err, Hint: "run it again: a new plan may succeed; healer recovery run does so with --wait"}

@@ -195,7 +195,7 @@ func (s *spill) decode(r *bufio.Reader) (string, *Row, error) {
 		e.Taken = d.names()
 	}
 	if d.err != nil {
-		return "", nil, fmt.Errorf("cannot read their keys back from disk: %w", d.err)
+		return "", nil, fmt.Errorf("a temporary file with the primary keys of changed rows cannot be read back (%w): check the disk of the data directory, and run the command or recovery again", d.err)
 	}
 	return id, e, nil
 }

@@ -235,7 +235,7 @@ func (r *filling) makeRecoverySlots(ctx context.Context, pairs []engine.Pair) er
 		return err
 	}
 	if slices.ContainsFunc(r.seen.Nodes, func(n topology.NodeState) bool { return len(n.Fences) > 0 }) {
-		return errors.New("another node has failed meanwhile and must rejoin first: see healer status") // the wait for replication has skipped it
+		return errors.New("another node has failed while the replication slots were being created, and must rejoin first: see healer status") // the wait for replication has skipped it
 	}
 	for _, p := range pairs {
 		if _, err := r.Engine.Flush(ctx, p.To); err != nil {

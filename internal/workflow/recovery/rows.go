@@ -237,7 +237,7 @@ func (r *Run) deletion(ctx context.Context, p planner.Plan, l *gap.Laggard) (*by
 		return nil, err
 	}
 	if !known {
-		return nil, bykey.Unstamped(l.Source, p.Node, since, l.Target+" lacks those transactions, so copy it anew: healer node rebuild "+l.Target+" --dry-run")
+		return nil, bykey.Unstamped(l.Source, p.Node, since, l.Target+" lacks those transactions, so rebuild it; preview that with: healer node rebuild "+l.Target+" --dry-run")
 	}
 	return &bykey.Deletion{Holder: l.Source, Author: p.Node, At: since.Add(time.Microsecond)}, nil
 }

@@ -83,13 +83,17 @@ func (r *Run) atWatermark(ctx context.Context, p planner.Plan) error {
 			return err
 		}
 		lane, lagged := p.Lane(node)
-		if (lagged && at < lane.To) || (!lagged && at != sub.Progress) {
+		want := sub.Progress
+		if lagged {
+			want = lane.To
+		}
+		if at < want || !lagged && at > want {
 			return &topology.Fault{
 				Class: topology.Permanent, Code: "off_watermark", Node: node,
 				Hint: "find and stop whatever changes replication origin " + sub.Origin + "; then compare the surviving nodes with healer verify, " +
 					"and rebuild this node if it lacks rows",
 				Err: fmt.Errorf("the recovery of %s cannot finish, because something other than Healer has moved this node's replication origin for it: "+
-					"it is at LSN %s, but should be at %s", p.Node, at, p.Watermark),
+					"it is at LSN %s, but should be at %s", p.Node, at, want),
 			}
 		}
 		return nil

@@ -175,7 +175,7 @@ func (b *tailUndo) pass(ctx context.Context, w tail.Waiting) (left, err error) {
 }
 
 func (b *tailUndo) unsettled() error {
-	return topology.Faultf(topology.Transient, "unsettled", "clients change those rows faster than they can be copied to %s; agents try again by themselves", b.plan.Node)
+	return topology.Faultf(topology.Transient, "unsettled", "clients change rows on the primary faster than they can be copied to the former primary %s; agents try again by themselves", b.plan.Node)
 }
 
 // checkSource fails if the source's rows may no longer replace the node's.

@@ -50,7 +50,7 @@ func TestKeyIsReplacedByItsCopy(t *testing.T) {
 	l.Log("with other numbers, the deletion would hit another row")
 	l.Exec("n1", strings.ReplaceAll(swap, "@", "b"))
 	l.Exec("n3", `DELETE FROM b WHERE id = 1`)
-	l.fails("was dropped, so the rows that those changes refer to cannot be found")
+	l.fails("was dropped, so the rows that earlier changes refer to cannot be found")
 	if got := l.Text("n1", `SELECT count(*)::text FROM b WHERE id = 1`); got != "1" {
 		t.Errorf("n1 has %s rows with the number of the deleted one", got)
 	}

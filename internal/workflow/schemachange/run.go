@@ -129,7 +129,7 @@ func (r *Run) checkOriginUnchanged(ctx context.Context) error {
 }
 
 func (r *Run) originChanged() error {
-	return topology.Faultf(topology.Conflict, "schema_changed", "the schema of %s changed again during this run; the next run continues from the new schema", r.Work.Origin)
+	return topology.Faultf(topology.Conflict, "schema_changed", "the schema of %s changed again while its earlier change was being copied to the other nodes; agents continue from the new schema by themselves", r.Work.Origin)
 }
 
 // busyWithin is how long a read of a schema waits for the locks of a migration.

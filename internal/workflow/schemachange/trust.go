@@ -68,7 +68,7 @@ func (r *Run) tryIndexOnEmptyCopy(ctx context.Context, node string, c ddl.Change
 			create, qualified, table, rest := m[1], m[2], m[3], m[4]
 			trial.SQL = append(trial.SQL, "CREATE TEMPORARY TABLE "+table+" (LIKE "+qualified+") ON COMMIT DROP", create+" ON pg_temp."+table+rest)
 		} else if !strings.HasPrefix(sql, "DROP INDEX ") {
-			return topology.Faultf(topology.Permanent, CodeRefused, "%s: cannot check whether this index statement would run an untrusted role's code, so run it by hand: %s", node, sql)
+			return topology.Faultf(topology.Permanent, CodeRefused, "%s: Healer does not run this index statement, because it cannot check that it calls no function of an untrusted role; review it, and run it as the table's owner: %s", node, sql)
 		}
 	}
 	if len(trial.SQL) == 0 {

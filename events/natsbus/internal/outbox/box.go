@@ -147,13 +147,13 @@ func (b *Box) Append(m Message) (bool, error) {
 	}
 	raw := encodeMessage(b.next, m)
 	if len(raw)-frameHeader > maxBody {
-		return false, fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrTooLarge, len(m.Body), maxBody)
+		return false, fmt.Errorf("%w: the event has %d bytes, and the limit is %d", ErrTooLarge, len(m.Body), maxBody)
 	}
 	if len(b.pending) >= b.limits.Messages {
-		return false, fmt.Errorf("%w: it holds %d events", ErrFull, len(b.pending))
+		return false, fmt.Errorf("%w: %d events wait to be sent to NATS", ErrFull, len(b.pending))
 	}
 	if used := b.used(); used+int64(len(raw)) > b.limits.Bytes {
-		return false, fmt.Errorf("%w: it uses %d of %d bytes", ErrFull, used, b.limits.Bytes)
+		return false, fmt.Errorf("%w: unsent events use %d of the %d bytes allowed", ErrFull, used, b.limits.Bytes)
 	}
 	seg, err := b.active(len(raw))
 	if err != nil {
@@ -240,7 +240,7 @@ func (b *Box) Read(e Entry) (Message, error) {
 		err = errTorn
 	}
 	if err != nil {
-		return Message{}, fmt.Errorf("a queued event cannot be read back from file %s at offset %d (%w): check that disk", e.seg.path, e.off, err)
+		return Message{}, fmt.Errorf("cannot read a queued event from file %s at offset %d (%w): check that disk", e.seg.path, e.off, err)
 	}
 	return f.msg, nil
 }

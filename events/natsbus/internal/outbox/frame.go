@@ -34,7 +34,7 @@ const (
 )
 
 // errTorn means that no complete frame begins here.
-var errTorn = errors.New("the record is incomplete or damaged")
+var errTorn = errors.New("a record in the agent's queue of unsent events is incomplete or damaged")
 
 // frame is a decoded frame.
 type frame struct {

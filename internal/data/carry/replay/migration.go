@@ -96,7 +96,7 @@ func crossed[T comparable](name T, here, there []T) (other T, ok bool) {
 func (m migration) unclear() error {
 	for i, c := range m.now.Rel.Columns {
 		if c.Dropped && c.Key && m.rel.Identity != wal.IdentityFull {
-			return fmt.Errorf("its replica identity column %q was dropped, so the rows that those changes refer to cannot be found", m.rel.Columns[i].Name)
+			return fmt.Errorf("the table's replica identity column %q was dropped, so the rows that earlier changes refer to cannot be found", m.rel.Columns[i].Name)
 		}
 	}
 	return m.now.Unclear

@@ -67,7 +67,7 @@ func (s *Sieve) passes(ctx context.Context, c *apply.Change) (bool, error) {
 			params[i] = append([]byte{}, d.Text...)
 		case wal.DatumUnchanged:
 			if name := c.Table.Rel.Columns[i].Name; strings.Contains(filter, name) {
-				return false, s.fault(c, filter, fmt.Errorf("it reads column %q, whose TOASTed value is not in the WAL when an UPDATE leaves it unchanged", name))
+				return false, s.fault(c, filter, fmt.Errorf("the filter reads column %q, whose TOASTed value is not in the WAL when an UPDATE leaves it unchanged", name))
 			}
 		}
 	}

@@ -61,7 +61,7 @@ func (v *Verifier) round(ctx context.Context) (more bool, err error) {
 	}
 	v.owe()
 	if v.writes.Due() > 0 {
-		return false, errors.New("the last attempt left some recently written rows unchecked; the agent tries again by itself")
+		return false, errors.New("the last comparison between the nodes left some recently written rows unchecked; the agent tries again by itself")
 	}
 	v.passed(obs)
 	if v.stale { // all that was read is compared, so the next round can switch to the new publications

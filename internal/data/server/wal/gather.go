@@ -125,7 +125,7 @@ func (w *walsender) readSlot(ctx context.Context) (now slotState, err error) {
 	got, err := w.conn.Exec(ctx, `SELECT catalog_xmin, restart_lsn, pg_catalog.pg_current_wal_flush_lsn(), `+oldestSQL+`
 FROM pg_catalog.pg_replication_slots WHERE restart_lsn IS NOT NULL AND slot_name = `+db.QuoteLiteral(w.opts.Slot)).ReadAll()
 	if err == nil && len(got[0].Rows) == 0 {
-		err = errors.New("the slot has been dropped or invalidated; if wal_status in pg_replication_slots is \"lost\", raise max_slot_wal_keep_size")
+		err = errors.New("the replication slot has been dropped or invalidated; if wal_status in pg_replication_slots is \"lost\", raise max_slot_wal_keep_size")
 	}
 	if err != nil {
 		return now, fmt.Errorf("cannot go on reading replication slot %s on %s: %w", w.opts.Slot, w.opts.Node, err)

@@ -328,11 +328,11 @@ func Referenced(incoming []schema.ForeignKey, key []string, from, to integrity.R
 		for _, name := range f.ParentColumns {
 			switch _, stored := from[name]; {
 			case f.Period, !stored:
-				return nil, fmt.Errorf("two rows with the same unique value cannot be merged, because the rows of %s that reference them cannot be updated: "+
-					"their foreign key %s uses PERIOD or references a generated column; give one of the two rows another value", f.Child.Name, f.Name)
+				return nil, fmt.Errorf("the rows of %s that reference one of two duplicate rows cannot be moved to the other: "+
+					"their foreign key %s uses PERIOD or references a generated column", f.Child.Name, f.Name)
 			case slices.Contains(key, name), from[name] == nil:
 			case to[name] == nil:
-				return nil, fmt.Errorf("two rows with the same unique value cannot be merged, because the one to be kept has NULL in column %s, by which rows of %s reference the other; give one of the two rows another value", name, f.Child.Name)
+				return nil, fmt.Errorf("the duplicate row that would be kept has NULL in column %s, so the rows of %s that reference the other one by that column cannot be moved to it", name, f.Child.Name)
 			case out == nil:
 				out = map[string][2]string{}
 				fallthrough

@@ -88,7 +88,7 @@ func (p *pass) oneThing(ctx context.Context, c child, index []string, row integr
 		t.likeness = &likeness
 	}
 	if why := t.likeness.Difference(c.repointed, row); why != "" {
-		return distinctRows{fmt.Errorf("that would violate a unique key of table %s: "+
+		return distinctRows{fmt.Errorf("merging the duplicates would violate a unique key of table %s: "+
 			"two of its rows would have the same value of (%s), and %s; change or delete one of them", t.Name, strings.Join(index, ", "), why)}
 	}
 	return nil

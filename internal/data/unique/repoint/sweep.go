@@ -147,7 +147,7 @@ func (p *pass) refusal(t *table, err error) error {
 	if pg, is := errors.AsType[*pgconn.PgError](err); is {
 		err = errors.New(pg.Message)
 	}
-	return fmt.Errorf("the rows of %s on %s that reference them cannot be updated: %w", t.Name, p.Node, err)
+	return fmt.Errorf("the rows of %s on %s that reference the duplicates cannot be updated: %w", t.Name, p.Node, err)
 }
 
 // children reads a batch of the children that the moves affect. It first finds out which moves have any, because in a table

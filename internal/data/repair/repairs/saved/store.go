@@ -95,7 +95,7 @@ func (s *Store) reserve(more int64, isNew bool) error {
 	return nil
 }
 
-var errNoDirectory = errors.New("they are saved below the home directory, but this operating system user has none")
+var errNoDirectory = errors.New("a command saves old rows below the home directory, but this operating system user has none")
 
 func unsaved(err error) error {
 	hint := "check that this user can write to that directory, and that its disk is not full"
