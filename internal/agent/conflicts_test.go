@@ -123,7 +123,7 @@ func TestConflictStopsTheRecovery(t *testing.T) {
 		if err != nil || s.Last == nil || s.Last.State != api.RecoveryFailed {
 			return fmt.Errorf("%w: last recovery %+v, current %+v", err, s.Last, s.Current)
 		}
-		if !strings.Contains(s.Last.Error, "update_newer: row (id=2), written by n1 at ") || s.Last.Hint == "" {
+		if !strings.Contains(s.Last.Error, "update_newer, because recovery.conflicts is set to stop at it: row (id=2), written by n1 at ") || s.Last.Hint == "" {
 			return fmt.Errorf("last recovery %+v", s.Last)
 		}
 		if strings.Contains(s.Last.Error, s.Last.Hint) || s.Last.Transactions != 1 {

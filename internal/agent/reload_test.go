@@ -37,7 +37,7 @@ func TestReload(t *testing.T) {
 		})
 	}
 	reload(func(*config.Config) {}, "is unchanged", config.ModeAuto)
-	reload(func(f *config.Config) { f.Cluster = "other" }, "is for cluster other", config.ModeAuto)
+	reload(func(f *config.Config) { f.Cluster = "other" }, "now names cluster other", config.ModeAuto)
 	reload(func(f *config.Config) { f.Nodes = slices.Delete(f.Nodes, 1, 2) }, "is not in the configuration file", config.ModeAuto)
 	reload(func(f *config.Config) {
 		f.Mode, f.Hooks = config.ModeObserve, []config.Hook{{On: ">", Exec: []string{"/no/such/program"}}}

@@ -283,7 +283,7 @@ func (l *relayLab) losesThirdNode() {
 	l.round(false, "")
 	l.abortNext()
 	l.Must(l.Mesh.Kill(l.ctx, "n2"))
-	if res := l.round(false, ""); res.Ended || res.Failure == nil || !strings.Contains(res.Failure.Remedy, "start n2") {
+	if res := l.round(false, ""); res.Ended || res.Failure == nil || !strings.Contains(res.Failure.Remedy, "start that third node, n2") {
 		l.Fatalf("after an aborted transaction: %+v", res)
 	}
 	l.Must(l.Mesh.Node("n2").Start(l.ctx))

@@ -270,7 +270,7 @@ func TestConflictStops(t *testing.T) {
 		report, _, err := l.replay()
 		var f *topology.Fault
 		if !errors.As(err, &f) || f.Code != "conflict_stopped" || f.Class != topology.Permanent || f.Hint == "" ||
-			!strings.Contains(err.Error(), string(c.kind)+": row (id="+c.row+"), written by n1 at "+db.Timestamp(keyset.Micros(at[i]))) ||
+			!strings.Contains(err.Error(), string(c.kind)+", because recovery.conflicts is set to stop at it: row (id="+c.row+"), written by n1 at "+db.Timestamp(keyset.Micros(at[i]))) ||
 			(c.author != "" && !strings.Contains(err.Error(), "was changed on this node by "+c.author+" at ")) {
 			t.Fatalf("%s: error is %v", c.row, err)
 		}

@@ -67,7 +67,7 @@ func TestRowsWithOneNumberAreKeptApart(t *testing.T) {
 	l.plant("n3", "n3", time.Now(), `insert into t (v) values ('same'), ('n3')`)
 	l.lose()
 	_, _, err := l.replay()
-	if f, ok := errors.AsType[*topology.Fault](err); !ok || f.Code != "duplicate_undecided" || !strings.Contains(err.Error(), "row (2) of public.t") ||
+	if f, ok := errors.AsType[*topology.Fault](err); !ok || f.Code != "duplicate_undecided" || !strings.Contains(err.Error(), "key (2) of table public.t") ||
 		!strings.Contains(err.Error(), "t_id_seq") {
 		t.Fatalf("got %v, want a stop at row 2", err)
 	}
