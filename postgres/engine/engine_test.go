@@ -144,3 +144,26 @@ func TestProviderByConnectionString(t *testing.T) {
 		}
 	}
 }
+
+func TestProofIsKeptUntilAnotherSubscriptionTakesItsPlace(t *testing.T) {
+	old := Subscription{Name: "from_n2", ID: 1, ConnInfo: "host=tunnel port=1"}
+	recreated := Subscription{Name: "from_n2", ID: 2, ConnInfo: old.ConnInfo}
+	for name, tc := range map[string]struct {
+		seen []Subscription
+		want string
+	}{
+		"an empty server answers":       {nil, "n2"},
+		"a server of another cluster":   {[]Subscription{{Name: "other", ID: 1, ConnInfo: "host=other"}}, "n2"},
+		"it is redirected":              {[]Subscription{{Name: old.Name, ID: old.ID, ConnInfo: "host=other"}}, ""},
+		"another one reads from n2 now": {[]Subscription{recreated}, ""},
+	} {
+		proof := links.Memory{Provider: "n2", System: 7}
+		p := newProviders(map[string]*postgres.Server{"n1": {}, "n2": {}}, nil, nil, slog.New(slog.DiscardHandler))
+		p.adopt(map[string]links.Memory{key("n1", old): proof, key("n1", recreated): proof})
+		p.note("n1", tc.seen, nil)
+		if got := p.of("n1", old); got != tc.want {
+			t.Errorf("%s: provider %q, want %q", name, got, tc.want)
+		}
+		p.close()
+	}
+}

@@ -192,8 +192,9 @@ func (p *providers) anyNew(node string, subs []Subscription) bool {
 	return false
 }
 
-// note records the providers in fence marks, and forgets subscriptions that no longer
-// exist.
+// note records the providers in fence marks, and forgets subscriptions that no longer exist. It keeps a proof until another
+// subscription takes its place: a different server may be answering for the node, and when the right one is back with a slot that
+// is lost, no session can prove the provider again.
 func (p *providers) note(node string, subs []Subscription, fences []topology.Fence) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -203,16 +204,20 @@ func (p *providers) note(node string, subs []Subscription, fences []topology.Fen
 			p.fenced[fenceKey(node, m.Subscription)] = f.Origin
 		}
 	}
-	here := make(map[string]bool)
+	here, proved := make(map[string]bool), make(map[string]bool)
 	for _, s := range subs {
 		if s.ConnInfo == "" {
 			return // without the connection string, there is no way to know which entries are stale
 		}
 		here[key(node, s)] = true
+		proved[p.known[key(node, s)].Provider] = true
 	}
 	gone := func(k string, _ links.Memory) bool { return strings.HasPrefix(k, node+"/") && !here[k] }
 	maps.DeleteFunc(p.found, gone)
-	maps.DeleteFunc(p.known, gone)
+	maps.DeleteFunc(p.known, func(k string, m links.Memory) bool {
+		redirected := slices.ContainsFunc(subs, func(s Subscription) bool { return strings.HasPrefix(k, keyWithoutAddress(node, s)) })
+		return gone(k, m) && (redirected || proved[m.Provider] || p.servers[m.Provider] == nil)
+	})
 }
 
 // scan reads all links in the background, unless a scan is running. The returned channel

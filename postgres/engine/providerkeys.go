@@ -14,7 +14,11 @@ import (
 // key identifies a subscription together with the address in its connection string, so that a subscription which is redirected
 // gets a new key. The key contains no password, because it is written to disk.
 func key(node string, s Subscription) string {
-	return fmt.Sprintf("%s/%d/%s@%s", node, s.ID, s.Name, leadsTo(s.ConnInfo))
+	return keyWithoutAddress(node, s) + leadsTo(s.ConnInfo)
+}
+
+func keyWithoutAddress(node string, s Subscription) string {
+	return fmt.Sprintf("%s/%d/%s@", node, s.ID, s.Name)
 }
 
 // leadsTo returns a hash of the address and database in a connection string.
