@@ -72,7 +72,7 @@ func (m *observed) add(cmd *cobra.Command, o *fillOptions, file grownFile) (*add
 	}
 	a := &added{rebuilt: &rebuilt{Node: o.node}, Already: job.Plan.Empty(), Entry: file.entry, secured: m.Config.Secrets != ""}
 	if !a.Already {
-		a.rebuilt, a.SQL = rebuiltOf(job.Plan, found), found.Statements
+		a.rebuilt, a.SQL = rebuiltOf(job, found), found.Statements
 	}
 	if o.dryRun {
 		return a, nil

@@ -109,7 +109,7 @@ func (m *observed) fill(cmd *cobra.Command, job workflow.Job, found member.Repor
 		}
 	}
 	report, event, err := m.carryOut(cmd.Context(), job, cmd.ErrOrStderr())
-	r := rebuiltOf(job.Plan, report)
+	r := rebuiltOf(job, report)
 	r.Verified, r.Event = err == nil, event
 	return r, err
 }

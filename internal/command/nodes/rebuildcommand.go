@@ -86,7 +86,7 @@ func (c *common) rebuild(cmd *cobra.Command, o *fillOptions) error {
 	if err != nil {
 		return err
 	}
-	r := rebuiltOf(job.Plan, found)
+	r := rebuiltOf(job, found)
 	if o.dryRun {
 		return c.write(cmd.OutOrStdout(), r, r.write)
 	}

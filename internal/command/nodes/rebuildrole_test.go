@@ -66,6 +66,10 @@ func TestRebuildByTheDocumentedRole(t *testing.T) {
 	}
 	l.Exec("n1", `REVOKE TRUNCATE ON note FROM app`)
 	var d rebuiltDoc
+	l.ok(&d, "rebuild", "n1", "--wipe", "--dry-run")
+	if !strings.Contains(strings.Join(d.Steps, "\n"), "EMPTY THE TABLES of n1") {
+		t.Errorf("the dry run does not show the loss: %q", d.Steps)
+	}
 	l.ok(&d, "rebuild", "n1", "--wipe", "--yes")
 	l.event(events.NodeRejoined)
 	if pgtest.Value[bool](l.Lab, "n1", `SELECT has_table_privilege('healer', 'note', 'TRUNCATE')`) {

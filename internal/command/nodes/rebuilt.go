@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"healer/internal/data/sequences"
+	"healer/internal/workflow"
 	"healer/internal/workflow/member"
 	"healer/planner"
 )
@@ -33,9 +34,10 @@ type rebuilt struct {
 	Event     string          `json:"event,omitempty"`
 }
 
-func rebuiltOf(p planner.Plan, r member.Report) *rebuilt {
+func rebuiltOf(job workflow.Job, r member.Report) *rebuilt {
+	p := job.Plan
 	out := &rebuilt{
-		Node: p.Node, Source: p.Source, Tables: r.Tables, Resumed: p.Resumed, Steps: rebuildOutline(p, r.Tables),
+		Node: p.Node, Source: p.Source, Tables: r.Tables, Resumed: p.Resumed, Steps: rebuildOutline(p, r.Tables, job.Member.Fill.Wipe),
 		RowsCopied: r.RowsCopied, RowsCompared: r.RowsCompared, PauseMS: r.PauseMS, Sequences: r.Sequences, Notes: slices.Clone(r.Notes),
 	}
 	for _, s := range p.Idle {
@@ -45,12 +47,15 @@ func rebuiltOf(p planner.Plan, r member.Report) *rebuilt {
 }
 
 // rebuildOutline sums the plan up for the person who confirms it.
-func rebuildOutline(p planner.Plan, count int) (lines []string) {
+func rebuildOutline(p planner.Plan, count int, wipe bool) (lines []string) {
 	step := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 	if p.Resumed {
 		step("an earlier run has already copied all rows to %s: continue from there", p.Node)
 	} else {
 		step("block replication from %s on %v, and drop its remaining slots and subscriptions", p.Node, p.Survivors)
+		if wipe {
+			step("EMPTY THE TABLES of %s: the rows that only it has are lost, and are not saved", p.Node)
+		}
 		step("create the schema of %s on %s if it is missing", p.Source, p.Node)
 		step("create a slot for %s on every other survivor, and wait until %s has applied all earlier changes", p.Node, p.Source)
 		step("briefly stop applying changes on %s to create a snapshot and a slot, then copy %d tables", p.Source, count)
