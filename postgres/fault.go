@@ -97,11 +97,7 @@ func Wrap(node string, err error) error {
 	case errors.Is(err, context.Canceled):
 		return err
 	case connectionLost(err):
-		hint := "check that the server runs and can be reached"
-		if errors.Is(err, session.ErrOtherRole) {
-			hint = "point the dsn at the primary, or promote this standby"
-		}
-		return &topology.Fault{Class: topology.Transient, Code: "network", Node: node, Hint: hint, Err: err}
+		return &topology.Fault{Class: topology.Transient, Code: "network", Node: node, Hint: networkHint(err), Err: err}
 	case errors.Is(err, context.DeadlineExceeded):
 		return err
 	default:
@@ -141,6 +137,18 @@ func connectionLost(err error) bool {
 		return true
 	}
 	return errors.As(err, &netErr) && !errors.Is(err, context.DeadlineExceeded)
+}
+
+// networkHint is the remedy for a connection that has failed without an error from the server.
+func networkHint(err error) string {
+	switch {
+	case errors.Is(err, session.ErrOtherRole):
+		return "point the dsn at the primary, or promote this standby"
+	case strings.Contains(err.Error(), "server refused TLS connection"): // pgconn has no value for this error
+		return "set ssl = on on the server, or change sslmode in the dsn"
+	default:
+		return "check that the server runs and can be reached"
+	}
 }
 
 // interrupted reports whether err is one of the errors with which a statement fails when its context ends.

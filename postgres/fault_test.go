@@ -48,6 +48,7 @@ func TestWrapAdvisesWhatFitsTheCause(t *testing.T) {
 	for want, cause := range map[string]error{
 		"track_commit_timestamp": &pgconn.PgError{Code: "55000", Routine: "error_commit_ts_disabled"},
 		"wal_level":              &pgconn.PgError{Code: "55000", Routine: "CheckLogicalDecodingRequirements"},
+		"sslmode":                fmt.Errorf("server refused TLS connection: %w", io.EOF),
 		"can be reached":         io.ErrUnexpectedEOF,
 	} {
 		if _, hint := topology.Explained(Wrap("n1", cause)); !strings.Contains(hint, want) {
