@@ -199,18 +199,18 @@ func TestCatalogChanges(t *testing.T) {
 		})
 		return last
 	}
+	// A session flushes only its own statistics, and does so before it answers.
+	const flush = "; SELECT pg_stat_force_next_flush()"
 	before := same()
 	for _, sql := range []string{"CREATE TABLE new (k bigint)", "ALTER TABLE new ADD PRIMARY KEY (k)", "CREATE PUBLICATION p FOR TABLE new", "DROP PUBLICATION p"} {
-		exec(t, mesh.Node("n2"), sql)
-		exec(t, mesh.Node("n2"), "SELECT pg_stat_force_next_flush()")
+		exec(t, mesh.Node("n2"), sql+flush)
 		now := e.CatalogChanges(t.Context())
 		if now["n2"] == before["n2"] || now["n1"] != before["n1"] {
 			t.Errorf("%s: %v after %v", sql, now, before)
 		}
 		before = now
 	}
-	exec(t, mesh.Node("n2"), "INSERT INTO new SELECT generate_series(1, 1000)")
-	exec(t, mesh.Node("n2"), "SELECT pg_stat_force_next_flush()")
+	exec(t, mesh.Node("n2"), "INSERT INTO new SELECT generate_series(1, 1000)"+flush)
 	if now := e.CatalogChanges(t.Context()); !cmp.Equal(now, before) {
 		t.Errorf("after rows were written: %v, before %v", now, before)
 	}
