@@ -31,7 +31,7 @@ func TestSpockRemedies(t *testing.T) {
 	// paste runs what a remedy has for the node.
 	paste := func(node, remedy string) {
 		t.Helper()
-		sql, ok := strings.CutPrefix(remedy, "on "+node+": ")
+		_, sql, ok := strings.Cut(remedy, "on "+node+": ")
 		if !ok {
 			t.Fatalf("the remedy is %q", remedy)
 		}
