@@ -11,7 +11,7 @@ MAKEFLAGS += --no-builtin-rules
 # What a release is called; a build that is of none says its commit.
 VERSION ?=
 # The release whose exported names have to stay, and the one that `make test-upgrade` begins with.
-RELEASE ?= fa2c1e8
+RELEASE ?= e9a54a2
 FROM    ?= $(RELEASE)
 # What `make demo` and `make test` pass on: make demo ARGS="--nodes 5",
 # make test PKG=./config/... ARGS="-run TestErrors -v".
@@ -69,7 +69,7 @@ endif
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(firstword $(MAKEFILE_LIST)) |
 		while IFS= read -r line; do
-			printf '  make %-12s %s\n' "$${line%%:*}" "$${line##*## }"
+			printf '  make %-15s %s\n' "$${line%%:*}" "$${line##*## }"
 		done
 
 .PHONY: build
@@ -99,16 +99,17 @@ postgres: ## Install the PostgreSQL servers for demo and tests
 demo: build postgres ## Run a real cluster here, kill a node, watch it heal
 	bin/healer demo $(ARGS)
 
-# What some tests need from Debian 12: a second engine, a manager of standbys, a pooler, a proxy.
+# What some tests need from Debian 12: a second engine, a manager of standbys, a pooler, a proxy, a browser.
 # No package may start a server of its own: the tests start theirs. Where they cannot be
 # installed, these tests skip and say so.
 .PHONY: packages
-packages: ## Install pglogical, Patroni, PgBouncer and HAProxy for the tests (Debian 12, root)
+packages: ## Install pglogical, Patroni, PgBouncer, HAProxy and Chromium for the tests (Debian 12, root)
 	@need=()
 	[[ -e /usr/lib/postgresql/15/lib/pglogical.so ]] || need+=(postgresql-15-pglogical)
 	command -v patroni >/dev/null && command -v patroni_raft_controller >/dev/null || need+=(patroni python3-pysyncobj)
 	command -v pgbouncer >/dev/null || need+=(pgbouncer)
 	PATH=$$PATH:/usr/sbin command -v haproxy >/dev/null || need+=(haproxy)
+	command -v "$${CHROMIUM:-chromium}" >/dev/null || need+=(chromium)
 	(($${#need[@]})) || exit 0
 	if [[ $$(id -u) != 0 ]] || ! command -v apt-get >/dev/null; then
 		echo "make packages: not installed: as root on Debian 12, run: apt-get install $${need[*]}" >&2
@@ -137,6 +138,31 @@ test: postgres ## Run the tests, without their exhaustive variants: PKG=./planne
 test-all: ## Run the exhaustive variants too, and all with the race detector
 	$(MAKE) test RACE=1 ARGS='-run=. $(ARGS)'
 
+# The page is the only list of the guarantees' tests.
+GUARANTEE_PAGE    := docs/guarantee-tests.md
+GUARANTEE_TESTS   = $(sort $(shell grep -owE 'Test[A-Z]\w*' $(GUARANTEE_PAGE)))
+GUARANTEE_PATTERN = ^($(shell echo $(GUARANTEE_TESTS) | tr ' ' '|'))\b
+
+.PHONY: test-guarantees
+test-guarantees: ## Run each test that docs/guarantee-tests.md names, once; none may skip: RACE=1 as in CI
+	@fail() { echo "make test-guarantees: $(GUARANTEE_PAGE) names $$1" >&2; exit 1; }
+	files=()
+	for name in $(GUARANTEE_TESTS); do
+		files+=($$(grep -rl --include='*_test.go' "^func $$name(" .)) || fail "$$name, but there is no such test"
+	done
+	packages=$$(dirname "$${files[@]}" | sort -u | xargs)
+	mkdir -p bin
+	unset HEALER_TEST_PART
+	$(TOOL) gotestsum -f testname --jsonfile bin/guarantees.json --ignore-non-json-output-lines --raw-command -- \
+		$(MAKE) -s test RERUN= PKG="$$packages" ARGS='-json -count=1 -run="$(GUARANTEE_PATTERN)" $(ARGS)'
+	for name in $(GUARANTEE_TESTS); do
+		grep -q '"Action":"pass".*"Test":"'$$name'"' bin/guarantees.json || fail "$$name, which was skipped"
+	done
+
+.PHONY: test-others
+test-others: ## Run make test-all without the tests of make test-guarantees
+	@$(MAKE) -s test-all ARGS='-skip="$(GUARANTEE_PATTERN)" $(ARGS)'
+
 .PHONY: test-times
 test-times: ## Run make test, and list what has failed and what takes longest: ARGS=-run=. for all tests
 	@mkdir -p bin
@@ -151,7 +177,7 @@ test-times: ## Run make test, and list what has failed and what takes longest: A
 # The console's page in a real browser. ARGS="-args -shots DIR" keeps pictures of it.
 .PHONY: test-console
 test-console: ## Run the console in headless Chromium (Debian: apt-get install chromium)
-	go test -tags console -count 1 ./api/console $(ARGS)
+	$(TEST_ENV) go test ./api/console $(TEST_FLAGS) -tags console -count 1 $(ARGS)
 
 # What differs between the versions of PostgreSQL: what the log has of each change,
 # prepared transactions, large values, and who may do what. With FAR_MAJOR the replays
