@@ -125,8 +125,10 @@ func (r *reception) run(ctx context.Context, conn *pgconn.PgConn) error {
 	defer following.Wait()
 	defer stop(nil)
 	following.Go(func() { stop(r.followNode(ctx)) })
-	near := r.Servers[r.sub.Provider].RoundTrip() <= time.Millisecond
-	return wal.Confirm(ctx, conn, wal.StreamOptions{Node: r.sub.Provider, Slot: term.ReceiverName(r.Node), Publications: r.sub.Publications}, near, r.to)
+	primary := r.Servers[r.sub.Provider]
+	near := primary.RoundTrip() <= time.Millisecond
+	opts := wal.StreamOptions{Node: r.sub.Provider, Slot: term.ReceiverName(r.Node), Publications: r.sub.Publications}
+	return wal.Confirm(ctx, conn, primary, opts, near, r.to)
 }
 
 // node is the state of the subscription. Its progress is on disk.

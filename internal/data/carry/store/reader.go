@@ -44,7 +44,7 @@ type reader struct {
 	applied       topology.LSN
 	emit          func([]byte) error
 	ahead, behind cursor
-	// open is as in Writer, without the transactions whose beginning was trimmed. Nor has it one that is applied and not streamed.
+	// open has the same keys as in Writer, without the transactions whose beginning was trimmed. Nor has it one that is applied and not streamed.
 	open map[uint32]*pending
 	buf  []byte
 }

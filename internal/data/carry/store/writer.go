@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
-	"slices"
 	"sync"
 
 	"healer/internal/file/atomicfile"
@@ -24,10 +22,10 @@ type Writer struct {
 	// oldest is the first segment that is left. needed has, for each, the end of the last commit of a transaction that began in it.
 	oldest int
 	needed map[int]topology.LSN
-	// open has the unfinished transactions by their ids, and the one that is not streamed as 0. block is the one between
-	// kindStreamStart and kindStreamStop.
-	open  map[uint32]*transaction
-	block *transaction
+	// open has the segments in which the unfinished transactions began, by their ids; the one that is not streamed is 0.
+	open map[uint32]int
+	// inBlock is set between kindStreamStart and kindStreamStop.
+	inBlock bool
 	// The server describes a table once, but a segment must be readable without the earlier ones. So relations has the latest
 	// descriptions, and described the tables for which a reader of this segment has seen that.
 	relations map[uint32][]byte
@@ -35,13 +33,6 @@ type Writer struct {
 
 	commits      int64
 	end, flushed topology.LSN
-}
-
-type transaction struct {
-	segment int
-	// A streamed transaction may have no changes. Its relations count for later transactions once it has committed.
-	changes   bool
-	relations map[uint32][]byte
 }
 
 // Create makes an empty store that survives a power cut. An error from room keeps it from growing.
@@ -59,7 +50,7 @@ func create(dir string, room func() error, sync func(*os.File) error) (*Writer, 
 		return nil, err
 	}
 	return &Writer{
-		dir: dir, room: room, out: out, needed: map[int]topology.LSN{}, open: map[uint32]*transaction{},
+		dir: dir, room: room, out: out, needed: map[int]topology.LSN{}, open: map[uint32]int{},
 		relations: map[uint32][]byte{}, described: map[uint32]bool{},
 	}, nil
 }
@@ -68,7 +59,7 @@ func create(dir string, room func() error, sync func(*os.File) error) (*Writer, 
 func (w *Writer) Append(message []byte) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.block != nil && len(message) > 0 && !bytes.ContainsRune([]byte{kindStreamStop, kindOrigin, kindType}, rune(message[0])) {
+	if w.inBlock && len(message) > 0 && !bytes.ContainsRune([]byte{kindStreamStop, kindOrigin, kindType}, rune(message[0])) {
 		message[0] |= streamed
 	}
 	if !wellFormed(message) || !w.add(message) {
@@ -89,11 +80,10 @@ func (w *Writer) add(m []byte) (fits bool) {
 	case kindOrigin, kindType:
 		return true
 	case kindRelation:
-		w.relations[word(m, 1)] = bytes.Clone(m)
-		delete(w.described, word(m, 1))
+		w.learn(bytes.Clone(m))
 		return true
 	case kindBegin:
-		w.open[0], fits = &transaction{segment: w.out.next.segment}, true
+		w.open[0], fits = w.out.next.segment, true
 	case kindInsert, kindUpdate, kindDelete:
 		fits = w.describe(m[1:5])
 	case kindTruncate:
@@ -101,10 +91,6 @@ func (w *Writer) add(m []byte) (fits bool) {
 	case kindCommit:
 		fits = w.commit(0, m)
 	case kindStreamCommit:
-		// A node's progress never reaches a transaction without changes, so nothing may wait for that.
-		if tx := w.open[word(m, 1)]; tx != nil && !tx.changes {
-			return w.add(slices.Concat([]byte{kindStreamAbort}, m[1:5], m[1:5]))
-		}
 		clear(w.described)
 		fits = w.commit(word(m, 1), m)
 	default:
@@ -118,27 +104,26 @@ func (w *Writer) followStream(m []byte) (fits bool) {
 	switch m[0] {
 	case kindStreamStart:
 		if first := m[5] == 1; first {
-			w.open[word(m, 1)] = &transaction{segment: w.out.next.segment, relations: map[uint32][]byte{}}
+			w.open[word(m, 1)] = w.out.next.segment
 		}
-		w.block = w.open[word(m, 1)]
-		return w.block != nil
+		_, w.inBlock = w.open[word(m, 1)]
 	case kindStreamStop:
-		w.block = nil
+		w.inBlock = false
+		return true
 	case kindStreamAbort:
-		if tx := w.open[word(m, 1)]; tx != nil {
-			clear(tx.relations) // as cleanup_rel_sync_cache in pgoutput.c does
-		}
 		delete(w.open, word(m, 5))
-	default:
-		if w.block == nil {
-			return false
-		}
-		w.block.changes = true
-		if m[0] == kindRelation|streamed {
-			w.block.relations[word(m, 5)] = withoutXID(nil, m)
-		}
+		return true
+	case kindRelation | streamed:
+		w.learn(withoutXID(nil, m))
 	}
-	return true
+	return w.inBlock
+}
+
+// learn keeps a table's description, even from a transaction that may be rolled back. pgoutput has one cache entry for
+// all transactions, and describes the table again whenever that has changed (get_rel_sync_entry in pgoutput.c).
+func (w *Writer) learn(relation []byte) {
+	w.relations[word(relation, 1)] = relation
+	delete(w.described, word(relation, 1))
 }
 
 // describe adds the descriptions of the tables with these OIDs, unless the segment has them.
@@ -158,16 +143,15 @@ func (w *Writer) describe(oids []byte) (known bool) {
 }
 
 func (w *Writer) commit(id uint32, m []byte) (begun bool) {
-	tx := w.open[id]
+	first, begun := w.open[id]
 	delete(w.open, id)
-	if tx != nil {
+	if begun {
 		_, end, _ := commitFields(m)
 		w.end = lsn(end)
-		w.needed[tx.segment] = w.end
+		w.needed[first] = w.end
 		w.commits++
-		maps.Copy(w.relations, tx.relations)
 	}
-	return tx != nil
+	return begun
 }
 
 // rollOver makes the next segment before the full one says that there is one.
@@ -218,8 +202,8 @@ func (w *Writer) forget(applied topology.LSN) (from, to int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	from, inUse := w.oldest, w.out.next.segment
-	for _, tx := range w.open {
-		inUse = min(inUse, tx.segment)
+	for _, first := range w.open {
+		inUse = min(inUse, first)
 	}
 	for ; w.oldest < inUse && w.needed[w.oldest] <= applied; w.oldest++ {
 		delete(w.needed, w.oldest)

@@ -29,9 +29,10 @@ const (
 )
 
 // These messages of protocol 2 surround the changes of a transaction that is still running, and end it.
-const msgStreamStart, msgStreamStop, msgStreamCommit MsgKind = 'S', 'E', 'c'
+const msgStreamStart, msgStreamStop, msgStreamCommit, msgStreamAbort MsgKind = 'S', 'E', 'c', 'A'
 
-// Sink stores messages of pgoutput's protocol 2.
+// Sink stores messages of pgoutput's protocol 2. Before a commit, it gets the abort of each subtransaction whose
+// changes were rolled back.
 type Sink interface {
 	Append(message []byte) error
 	// Flush returns once every commit that was appended is durable.
@@ -41,8 +42,8 @@ type Sink interface {
 // Confirm streams the source's own transactions from a slot into the sink, and reports them as flushed when they are. Unlike a
 // Stream, it is a synchronous standby if the server lists the connection's application_name. It returns an error when ctx or the
 // connection ends, and confirms nothing after that. Of the options it uses Node, Slot and Publications. near says that a round trip
-// takes a millisecond at most.
-func Confirm(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions, near bool, sink Sink) error {
+// takes a millisecond at most. source must reach the same server as conn.
+func Confirm(ctx context.Context, conn *pgconn.PgConn, source Server, opts StreamOptions, near bool, sink Sink) error {
 	opts.silence, opts.confirms = confirmSilence, true
 	w := &walsender{opts: opts, conn: conn}
 	if err := w.prepare(ctx); err != nil {
@@ -56,7 +57,11 @@ func Confirm(ctx context.Context, conn *pgconn.PgConn, opts StreamOptions, near 
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	context.AfterFunc(ctx, func() { _ = conn.Conn().SetDeadline(time.Now()) })
-	c := &confirmer{conn: conn, due: make(chan struct{}, 1), taken: make(chan struct{}, 1)}
+	c := &confirmer{
+		conn: conn, due: make(chan struct{}, 1), taken: make(chan struct{}, 1),
+		blocks:    blocks{migrated: w.confirmed, open: map[uint32]unfinished{}},
+		rollbacks: rollbacks{source: source, sender: conn.PID(), slot: opts.Slot, open: map[uint32]authors{}},
+	}
 	var reading sync.WaitGroup
 	reading.Go(func() { cancel(c.read(ctx)) })
 	cancel(c.store(ctx, sink))
@@ -92,6 +97,9 @@ type confirmer struct {
 	conn *pgconn.PgConn
 	// A signal on due asks for the waiting messages to be stored, and one on taken says that this has begun.
 	due, taken chan struct{}
+	// blocks belongs to the goroutine that reads, and rollbacks to the one that stores.
+	blocks    blocks
+	rollbacks rollbacks
 
 	mu      sync.Mutex
 	waiting chunk
@@ -107,20 +115,20 @@ func signal(c chan<- struct{}) {
 }
 
 func (c *confirmer) read(ctx context.Context) error {
-	inBlock, sincePause := false, 0
+	sincePause := 0
 	for ctx.Err() == nil {
 		message, passed, err := c.receive()
 		if err != nil {
 			return err
 		}
 		c.unanswered.Store(0)
-		if len(message) > 0 {
-			inBlock = MsgKind(message[0]) == msgStreamStart || inBlock && MsgKind(message[0]) != msgStreamStop
+		if passed != 0 {
+			c.blocks.pass(passed)
 		}
 		c.collect(ctx, message, passed)
 		sincePause += len(message)
 		if c.conn.Frontend().ReadBufferLen() == 0 {
-			if inBlock { // no commit comes before its end
+			if c.blocks.current != 0 { // no commit comes before the end of a block
 				awaitMore(ctx, c.conn, sincePause, blockPause)
 			}
 			sincePause = 0
@@ -138,12 +146,12 @@ func (c *confirmer) receive() (message []byte, passed topology.LSN, _ error) {
 	case *pgproto3.CopyDone, *pgproto3.CommandComplete:
 		return nil, 0, io.ErrUnexpectedEOF
 	case *pgproto3.CopyData:
-		return parseCopyData(msg.Data)
+		return c.parseCopyData(msg.Data)
 	}
 	return nil, 0, err
 }
 
-func parseCopyData(b []byte) (message []byte, passed topology.LSN, _ error) {
+func (c *confirmer) parseCopyData(b []byte) (message []byte, passed topology.LSN, _ error) {
 	if len(b) == 0 {
 		return nil, 0, nil
 	}
@@ -152,10 +160,13 @@ func parseCopyData(b []byte) (message []byte, passed topology.LSN, _ error) {
 		return nil, topology.LSN(k.ServerWALEnd), err
 	}
 	x, err := pglogrepl.ParseXLogData(b[1:])
-	if len(x.WALData) > 0 && (MsgKind(x.WALData[0]) == MsgCommit || MsgKind(x.WALData[0]) == msgStreamCommit) {
+	if err != nil || len(x.WALData) == 0 {
+		return nil, 0, err
+	}
+	if kind := MsgKind(x.WALData[0]); kind == MsgCommit || kind == msgStreamCommit {
 		passed = topology.LSN(x.WALStart) // the end of the commit record (commit_cb_wrapper in logical.c)
 	}
-	return x.WALData, passed, err
+	return x.WALData, passed, c.blocks.follow(x.WALData, topology.LSN(x.WALStart))
 }
 
 func (c *confirmer) collect(ctx context.Context, message []byte, passed topology.LSN) {
@@ -207,10 +218,9 @@ func (c *confirmer) store(ctx context.Context, sink Sink) error {
 		if c.unanswered.Load() > int64(silenceTimeout/keepaliveAfter) {
 			return topology.Faultf(topology.Transient, "source_silent", "the server has sent nothing for %s", silenceTimeout)
 		}
-		for batch = c.take(batch); batch.next < len(batch.ends); batch.next++ {
-			if err := sink.Append(batch.message()); err != nil {
-				return err
-			}
+		batch = c.take(batch)
+		if err := c.rollbacks.pass(ctx, batch, sink); err != nil {
+			return err
 		}
 		if err := sink.Flush(); err != nil {
 			return err

@@ -38,7 +38,7 @@ func TestNothingIsConfirmedBeforeItsFlush(t *testing.T) {
 	l.Must(err)
 	ended := make(chan error, 1)
 	go func() {
-		ended <- Confirm(t.Context(), conn, StreamOptions{Node: "n1", Slot: "s", Publications: []string{"p"}}, true, &failingDisk{})
+		ended <- Confirm(t.Context(), conn, nil, StreamOptions{Node: "n1", Slot: "s", Publications: []string{"p"}}, true, &failingDisk{})
 	}()
 	const insert = "INSERT INTO t VALUES (1) RETURNING pg_current_wal_insert_lsn()::text"
 	slotIs := func(condition string) error {
