@@ -116,7 +116,7 @@ func (r *Reader) next(ctx context.Context) (err error) {
 			r.relations[m.Rel.ID] = m.Rel
 		case MsgOrigin:
 			return r.from.Malformed(errors.New("logical replication protocol violation: an Origin message does not directly follow a Begin message"))
-		case MsgType, MsgMessage:
+		case MsgType, MsgMessage, msgStreamAbort:
 		}
 	}
 }

@@ -165,3 +165,26 @@ func TestABusyWalsenderIsNotSilent(t *testing.T) {
 		p.must(err)
 	}
 }
+
+// PostgreSQL 18 sends a Stream Abort for the savepoint, although the reader has not asked for streaming.
+func TestLargeRollbackIsPassedOver(t *testing.T) {
+	t.Parallel()
+	p := newProvider(t, map[string]string{"logical_decoding_work_mem": "64kB"}, "")
+	p.exec("SELECT pg_create_logical_replication_slot('s', 'pgoutput')")
+	p.exec("BEGIN; SAVEPOINT a; INSERT INTO t VALUES (1); RELEASE a; INSERT INTO t SELECT generate_series(1, 2000); ROLLBACK")
+	p.exec("INSERT INTO t VALUES (7)")
+	s := OpenStored(t.Context(), "n1", func(emit func([]byte) error) error {
+		_, err := p.conn.CopyTo(t.Context(), &copyWriter{take: emit}, `COPY (SELECT data FROM pg_logical_slot_get_binary_changes(
+			's', NULL, NULL, 'proto_version', '1', 'publication_names', 'p')) TO STDOUT (FORMAT binary)`)
+		return err
+	})
+	defer func() { p.must(s.Close(t.Context())) }()
+	var kinds []MsgKind
+	for c, err := range NewReader(s).Changes(t.Context()) {
+		p.must(err)
+		kinds = append(kinds, c.Kind)
+	}
+	if !slices.Equal(kinds, []MsgKind{MsgBegin, MsgInsert, MsgCommit}) {
+		t.Errorf("got %q", kinds)
+	}
+}

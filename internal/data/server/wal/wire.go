@@ -278,6 +278,9 @@ func (d *Decoder) Decode(b []byte) (Message, error) {
 		m.RelIDs, m.Restart = w.truncated()
 	case MsgType, MsgMessage:
 		// Ignored on purpose: the target has its own types, and logical messages are not rows.
+	case msgStreamAbort:
+		// PostgreSQL 18 sends this even in protocol 1, for subtransactions of a large transaction of which it has sent
+		// nothing (ReorderBufferCheckAndTruncateAbortedTXN in reorderbuffer.c).
 	default:
 		return Message{}, fmt.Errorf("logical replication protocol violation: pgoutput message of unknown kind %q", b[0])
 	}
