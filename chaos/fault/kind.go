@@ -62,6 +62,7 @@ const (
 	LongAbsence         Kind = "long_absence"
 	NodeWipe            Kind = "node_wipe"
 	AgentWipe           Kind = "agent_wipe"
+	ApplyRefuse         Kind = "apply_refuse"
 	ServerReload        Kind = "server_reload"
 	Pause               Kind = "pause"
 	Command             Kind = "command"
@@ -137,6 +138,7 @@ func Kinds() []Entry {
 		{Kind: LongAbsence, Text: "the host is lost, and the others write WAL until they have given up its slots", Proof: "the slots are gone", Needs: needsPrimary, Takes: node, Requires: node, inject: longAbsence},
 		{Kind: NodeWipe, Text: "the host is lost with its disks, and comes back with an empty database and a new agent", Proof: "the data of both is replaced", Needs: needsPrimary, Takes: node, Requires: node, inject: nodeWipe},
 		{Kind: AgentWipe, Text: "SIGKILL of the agent, which comes back without its data directory", Proof: "the directory is removed", Needs: needsPrimary, Takes: node, Requires: node, inject: agentWipe},
+		{Kind: ApplyRefuse, Text: "the peer commits a row that a trigger refuses on the node, until the node is rebuilt", Proof: "the transaction has committed", Needs: "`tutorial: true`", Takes: with("peer"), Requires: with("peer"), inject: applyRefuse},
 		{Kind: ServerReload, Text: "`pg_reload_conf()`; left out if the server does not answer", Proof: "the postmaster is signalled", Takes: node, Requires: node, inject: serverReload},
 		{Kind: Pause, Text: "healing is paused, of the node or of all, and resumed at the end", Proof: "an agent has accepted the order", Needs: needsPrimary, Takes: node, inject: pauseHealing},
 		{Kind: Command, Text: "a program of yours makes the fault, another ends it", Proof: "the program's exit code is 0", Staging: true, Takes: with("run", "undo", "lost"), Requires: []string{"run", "undo"}, inject: command},

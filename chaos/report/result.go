@@ -44,6 +44,8 @@ type Result struct {
 	PauseMS int64 `json:"pause_ms,omitempty"`
 	// AtOnce is the most faults that were in force at one time under these clients.
 	AtOnce int `json:"at_once,omitempty"`
+	// Rebuilt are the nodes that agents have rebuilt under these clients, once for each rebuild.
+	Rebuilt []string `json:"rebuilt,omitempty"`
 	// Faults are the kinds of the faults that were made.
 	Faults     []string          `json:"faults"`
 	Violations []check.Violation `json:"violations"`

@@ -120,7 +120,8 @@ func (s *Scenario) checkLocal() []error {
 			errs = append(errs, fmt.Errorf("schedule[%d].fault %s: %w", i, e.Kind, err))
 		}
 	}
-	return slices.Concat(errs, s.checkPrimary(), s.checkChores(), s.checkFailovers(), s.checkStalls(), s.checkHandsOff())
+	return slices.Concat(errs, s.checkPrimary(), s.checkOverlaps(), s.checkChores(), s.checkFailovers(),
+		s.checkStalls(), s.checkHandsOff())
 }
 
 // checkStaging checks what applies to a user's own cluster.
@@ -146,6 +147,9 @@ func (s *Scenario) checkStaging(nodes []string) []error {
 		at := fmt.Sprintf("schedule[%d]", i)
 		if !e.Kind.Staging() {
 			errs = append(errs, fmt.Errorf("%s.fault %q: it needs a local process: use one of %v, or `healer chaos replay` for a local cluster", at, e.Kind, staging()))
+		}
+		if e.AwaitWrites {
+			errs = append(errs, fmt.Errorf("%s.await_writes true: it needs a local cluster: leave it out", at))
 		}
 		if e.placed() {
 			errs = append(errs, fmt.Errorf("%s %s: these roles need a local cluster: name the nodes", at, e.Fault))
@@ -246,13 +250,13 @@ func (e Event) check(nodes []string) []error {
 
 func known(kind string) bool { return slices.Contains(events.Kinds(), events.Kind(kind)) }
 
-// steps are the steps of a recovery that something can happen at.
+// steps are the steps of a recovery or a rebuild that something can happen at.
 func steps() []string {
 	var out []string
-	for _, k := range []planner.StepKind{
+	for _, k := range append([]planner.StepKind{
 		planner.StepFence, planner.StepObserve, planner.StepClone, planner.StepAdvance,
 		planner.StepSubscribe, planner.StepVerify, planner.StepRelease,
-	} {
+	}, rebuildSteps()...) {
 		out = append(out, string(k))
 	}
 	return out

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -24,6 +25,10 @@ func overlapPlots() []plot {
 		{about: "the primary is cut off, and another node fails", make: (*draw).cutOffBeside},
 		{about: "another node fails in the middle of a failover", make: (*draw).midFailover},
 		{about: "another node fails in the middle of the old primary's rejoin", make: (*draw).midRejoin},
+		{about: "the primary dies and returns, and its successor dies before the rejoin", make: (*draw).successorDies},
+		{about: "the primary is lost while a follower is being rebuilt", make: (*draw).lostInRebuild},
+		{about: "a follower fails in the middle of a rebuild", make: (*draw).midRebuild},
+		{about: "a node that confirms the commits needs a rebuild, in which the primary is lost", make: (*draw).rebuildOfConfirmer},
 	}
 }
 
@@ -32,6 +37,9 @@ func (g *draw) overlap(s *Scenario) {
 	plots := overlapPlots()
 	p := plots[s.Seed%uint64(len(plots))]
 	p.make(g)
+	if g.dice.IntN(3) > 0 { // otherwise the primary may return in the middle of the takeover
+		g.awaitSuccessor()
+	}
 	if s.Seed/2%2 == 0 {
 		g.holdWorkers()
 		p.about += ", while all apply workers are held back"
@@ -41,7 +49,27 @@ func (g *draw) overlap(s *Scenario) {
 	}
 	s.Name, s.About = fmt.Sprintf("overlap-%d", s.Seed), p.about
 	s.Primary, s.ListHosts, s.Writers, s.Commit, s.DDLTriggers = true, true, primaryWriter, quorumCommit, true
+	s.Tutorial, s.Savepoints = true, true
 	s.Afterwards, g.workload = time.Second, Workload{None: true}
+}
+
+// awaitSuccessor keeps the first node away until the others serve, unless they may have lost commits with their stores.
+func (g *draw) awaitSuccessor() {
+	if slices.ContainsFunc(g.events, func(e Event) bool { return e.Kind == fault.AgentWipe }) {
+		return
+	}
+	away := func(e Event) bool { return e.Node == g.nodes[0] && (len(e.Strikes()) > 0 || e.Link == fault.All) }
+	var back time.Duration
+	for _, e := range g.events {
+		if away(e) {
+			back = max(back, e.At+e.For)
+		}
+	}
+	for i, e := range g.events {
+		if away(e) && e.At+e.For == back {
+			g.events[i].AwaitWrites = true
+		}
+	}
 }
 
 // holdWorkers cuts off the subscriptions to the first node, from before the other faults until the role can have moved. Only the agents
@@ -49,7 +77,9 @@ func (g *draw) overlap(s *Scenario) {
 func (g *draw) holdWorkers() {
 	const lead = time.Second
 	hold := fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Node: g.nodes[0]}
-	g.events = slices.DeleteFunc(g.events, func(e Event) bool { return e.Fault.Link == hold.Link && e.Fault.Node == hold.Node })
+	g.events = slices.DeleteFunc(g.events, func(e Event) bool {
+		return e.After == "" && e.Link == hold.Link && e.Node == hold.Node
+	})
 	for i, e := range g.events {
 		if e.After == "" {
 			g.events[i].At += lead
@@ -71,7 +101,7 @@ func (g *draw) partitionOf(node string) fault.Fault {
 }
 
 // mishap takes a node, its server or its agent away for a while, counted from an event if one is named.
-func (g *draw) mishap(after events.Kind, at time.Duration, node string) {
+func (g *draw) mishap(after string, at time.Duration, node string) {
 	faults := pick(g,
 		[]fault.Fault{{Kind: fault.NodeKill}},
 		[]fault.Fault{{Kind: fault.ServerKill}},
@@ -82,7 +112,7 @@ func (g *draw) mishap(after events.Kind, at time.Duration, node string) {
 	length := g.between(2*time.Second, 4*time.Second)
 	for _, f := range faults {
 		f.Node, g.busy = node, nil
-		g.add(Event{After: string(after), At: at, For: length, Fault: f})
+		g.add(Event{After: after, At: at, For: length, Fault: f})
 	}
 }
 
@@ -168,10 +198,47 @@ func (g *draw) cutOffBeside() {
 
 func (g *draw) midFailover() {
 	g.loseFirst(g.soon())
-	g.mishap(pick(g, events.NodeFailed, events.RecoveryStarted), g.between(0, 100*time.Millisecond), g.another())
+	after := pick(g, events.NodeFailed, events.RecoveryStarted)
+	g.mishap(string(after), g.between(0, 100*time.Millisecond), g.another())
 }
 
 func (g *draw) midRejoin() {
 	g.loseFirst(g.soon())
-	g.mishap(events.NodeReturned, g.between(0, 300*time.Millisecond), pick(g, string(Primary), g.another()))
+	g.mishap(string(events.NodeReturned), g.between(0, 300*time.Millisecond), pick(g, string(Primary), g.another()))
+}
+
+// successorDies holds up the rejoin, by keeping the successor's changes from the first node.
+func (g *draw) successorDies() {
+	g.loseFirst(g.soon())
+	g.awaitSuccessor()
+	g.add(Event{
+		After: string(events.PrimaryChanged), At: time.Second, For: 10 * time.Second, Until: string(events.NodeRejoined),
+		Fault: fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Node: string(Primary), Peer: g.nodes[0]},
+	})
+	g.add(Event{
+		After: string(events.NodeReturned), For: g.outage(), AwaitWrites: true,
+		Fault: fault.Fault{Kind: pick(g, fault.NodeKill, fault.ServerKill), Node: string(Primary)},
+	})
+}
+
+func (s *Scenario) checkOverlaps() (errs []error) {
+	stores := s.Writers == primaryWriter && s.Commit == quorumCommit && s.DDLTriggers
+	if s.Tutorial && !stores {
+		errs = append(errs, errors.New("tutorial true: add writers: primary, commit: quorum and ddl_triggers: true"))
+	}
+	if s.Tutorial && s.HasAbsence() {
+		errs = append(errs, errors.New("tutorial true: leave it out with long_absence and node_wipe"))
+	}
+	if s.Savepoints && !s.Primary {
+		errs = append(errs, errors.New("savepoints true: add primary: true"))
+	}
+	for i, e := range s.Schedule {
+		if e.Kind == fault.ApplyRefuse && !s.Tutorial {
+			errs = append(errs, fmt.Errorf("schedule[%d] %s: add tutorial: true", i, e.Fault))
+		}
+		if e.AwaitWrites && (!s.Primary || e.For == 0) {
+			errs = append(errs, fmt.Errorf("schedule[%d].await_writes true: add for, and primary: true", i))
+		}
+	}
+	return errs
 }

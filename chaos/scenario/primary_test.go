@@ -46,7 +46,7 @@ func TestQuorumDraws(t *testing.T) {
 	}
 }
 
-// TestOverlapDraws: 44 seeds have every plot on both sizes, with and without apply workers. In each scenario a fault begins during another,
+// TestOverlapDraws: 60 seeds have every plot on both sizes, with and without apply workers. In each scenario a fault begins during another,
 // also on a machine that makes no partitions.
 func TestOverlapDraws(t *testing.T) {
 	d := Drawing{MinNodes: 3, MaxNodes: 5, Majors: []int{0}, Primary: true, Overlaps: true, Able: func(f fault.Fault) error {
@@ -59,8 +59,17 @@ func TestOverlapDraws(t *testing.T) {
 	for seed := range uint64(500) {
 		s := d.Draw(seed)
 		seen[fmt.Sprint(s.Nodes, s.About)] = true
-		if want := min(int(seed)+1, 44); len(seen) != want {
+		if want := min(int(seed)+1, 60); len(seen) != want {
 			t.Fatalf("up to seed %d, these were drawn: %v", seed, seen)
+		}
+		if !s.Tutorial || !s.Savepoints {
+			t.Errorf("seed %d: tutorial %t, savepoints %t", seed, s.Tutorial, s.Savepoints)
+		}
+		if slices.Contains(s.Faults(), string(fault.ApplyRefuse)) {
+			if !slices.ContainsFunc(s.Schedule, func(e Event) bool { return strings.HasPrefix(e.After, "step ") }) {
+				t.Errorf("seed %d: nothing happens during the rebuild in %v", seed, s.Schedule)
+			}
+			continue
 		}
 		timed := slices.DeleteFunc(s.Schedule, func(e Event) bool { return e.After != "" || e.For == 0 })
 		if len(timed) < 2 || timed[1].At >= timed[0].At+timed[0].For {
@@ -72,6 +81,10 @@ func TestOverlapDraws(t *testing.T) {
 func TestPrimaryMistakes(t *testing.T) {
 	for file, want := range map[string]string{
 		"primary: true\nlist_hosts: true\nschedule: [{fault: pause}]":                      "list_hosts true",
+		"primary: true\ntutorial: true\nschedule: [{fault: pause}]":                        "tutorial true",
+		"savepoints: true\nschedule: [{fault: node_kill, node: n1}]":                       "savepoints true",
+		"schedule: [{fault: apply_refuse, node: n2, peer: n1}]":                            "add tutorial: true",
+		"primary: true\nschedule: [{fault: pause, await_writes: true}]":                    "await_writes true",
 		"schedule: [{fault: haproxy_reload}]":                                              "add primary: true",
 		`schedule: [{fault: node_kill, node: "@primary"}]`:                                 "add primary: true",
 		"writers: primary\nschedule: [{fault: node_kill, node: n1}]":                       `writers "primary"`,

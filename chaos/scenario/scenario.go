@@ -53,6 +53,11 @@ type Scenario struct {
 	ListHosts bool `yaml:"list_hosts,omitempty"`
 	// DDLTriggers is their key ddl_triggers, with HandsOff or Primary.
 	DDLTriggers bool `yaml:"ddl_triggers,omitempty"`
+	// Tutorial gives a local cluster the roles of docs/tutorial.md, which are no superusers, and the rest of its file.
+	// It needs Writers primary, Commit quorum and DDLTriggers.
+	Tutorial bool `yaml:"tutorial,omitempty"`
+	// Savepoints lets the clients of Primary roll back to savepoints.
+	Savepoints bool `yaml:"savepoints,omitempty"`
 	// Measure has what the agents of a local cluster use read before and after the run.
 	Measure bool `yaml:"measure,omitempty"`
 	// Length is how long the clients write at least; a longer schedule extends it.
@@ -87,6 +92,9 @@ type Event struct {
 	For time.Duration `yaml:"for,omitempty"`
 	// Until is an event that ends it before For is over.
 	Until string `yaml:"until,omitempty"`
+	// AwaitWrites keeps it in force after For, until the other faults are over and the clients of Primary write again.
+	// If they do not, that is a violation.
+	AwaitWrites bool `yaml:"await_writes,omitempty"`
 
 	fault.Fault `yaml:",inline"`
 }

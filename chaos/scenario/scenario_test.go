@@ -49,7 +49,7 @@ func TestDraw(t *testing.T) {
 	for seed := range uint64(1000) {
 		d.Verify, d.Failovers, d.Stalls = seed%10 == 0, seed%10 == 1, seed%20 == 2
 		d.HandsOff, d.Deploys = seed%10 == 3, seed%20 == 3
-		d.Overlaps = seed%20 == 7
+		d.Overlaps = seed%20 == 7 || seed%20 == 9
 		d.Primary = d.Overlaps || seed%20 == 16 || seed%40 == 5
 		d.Absences, d.Lasting, d.Every = seed%80 == 5 || seed%80 == 16, 0, 3*time.Minute
 		if seed%200 == 36 {

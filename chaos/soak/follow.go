@@ -3,16 +3,21 @@ package soak
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"healer/api"
 	"healer/chaos/fault"
 	"healer/chaos/scenario"
 	"healer/chaos/workload"
+	"healer/events"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/oneserver"
+	"healer/planner"
 )
 
 // follow starts HAProxy, and prepares the clients that follow the primary through it.
@@ -22,6 +27,7 @@ func (r *run) follow(ctx context.Context) error {
 		return err
 	}
 	o := oneserver.Options{Port: port, Nodes: r.nodes(), Seed: r.s.Seed, OneWriter: r.s.Writers == "primary", Quorum: r.s.Commit == "quorum"}
+	o.Savepoints = r.s.Savepoints
 	if r.s.ListHosts {
 		o.Hosts = r.lab.AllHosts()
 	}
@@ -47,12 +53,37 @@ func (r *run) resumed(ctx context.Context) error {
 		return nil
 	}
 	since := time.Since(r.out.Run.Start)
-	return localcluster.AwaitWithin(ctx, r.lim.Settle, r.telling(func(ctx context.Context) error {
-		if err := r.followers.WroteSince(since); err != nil {
-			return errors.Join(err, r.lab.Healthy(ctx))
+	wrote := r.telling(func(context.Context) error { return r.followers.WroteSince(since) })
+	if err := localcluster.AwaitWithin(ctx, r.lim.Settle, wrote); err != nil {
+		return errors.Join(err, r.whyNoWrites(ctx))
+	}
+	return nil
+}
+
+// whyNoWrites returns what the agents say is wrong. Some may be down or hang.
+func (r *run) whyNoWrites(ctx context.Context) error {
+	var errs []error
+	for _, node := range r.lab.Names() {
+		s, err := r.lab.Cluster().Status(ctx, node)
+		if err == nil {
+			err = localcluster.In(api.Healthy)(s)
 		}
-		return nil
-	}))
+		if err != nil {
+			errs = append(errs, fmt.Errorf("agent of %s: %w", node, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// rebuilt returns the node of each rebuild that was finished.
+func rebuilt(all []events.Event) (nodes []string) {
+	for _, e := range all {
+		var back events.Rejoined
+		if e.Kind() == events.NodeRejoined && json.Unmarshal(e.Data, &back) == nil && back.Run == string(planner.Rebuild) {
+			nodes = append(nodes, back.Node)
+		}
+	}
+	return nodes
 }
 
 // judgeFollowers judges what the clients of the primary have seen. Nodes that differ get time to become equal.

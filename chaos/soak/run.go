@@ -115,7 +115,7 @@ func (r *run) run(ctx context.Context) (err error) {
 	if r.followers != nil {
 		vain = max(vain, r.lim.Patience) // a host that has just been started takes a while to return
 		r.followers.Start(context.WithoutCancel(ctx), r.out.Run.Start)
-		r.line.place = r.place
+		r.line.place, r.line.writes = r.place, r.resumed
 	}
 	defer func() { err = errors.Join(err, r.end(context.WithoutCancel(ctx))) }()
 	stopAsking := r.askAgents(ctx)
@@ -136,6 +136,9 @@ func (r *run) run(ctx context.Context) (err error) {
 	silent := r.resumed(ctx)
 	stopAsking()
 	err = r.judge(ctx)
+	for _, outage := range r.line.outages {
+		r.violate("available", "%s", outage)
+	}
 	if silent != nil && err == nil {
 		r.violate("resumed", "after the last fault had ended: %v", silent)
 	}

@@ -54,6 +54,8 @@ type Totals struct {
 	Runs, Violated, Troubled int
 	// NeedPerson is how many runs left a decision to a person.
 	NeedPerson int
+	// Rebuilt is in how many runs agents rebuilt a node.
+	Rebuilt int
 }
 
 // Soak makes the runs. Its error is one that ended it early.
@@ -77,6 +79,9 @@ func Soak(ctx context.Context, o Options) (Totals, error) {
 		t.Runs++
 		if len(line.Asked()) > 0 {
 			t.NeedPerson++
+		}
+		if len(line.Rebuilt) > 0 {
+			t.Rebuilt++
 		}
 		if len(line.Violations) > 0 {
 			t.Violated++
@@ -181,9 +186,13 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 	if s.Primary {
 		schema = append(schema, oneserver.Schema()...)
 	}
+	if s.Tutorial {
+		schema = append(schema, fault.RefusalSchema()...)
+	}
 	k.lab, err = chaoslab.Start(ctx, chaoslab.Options{
 		Nodes: s.Nodes, Majors: s.PG, Engine: s.Engine, Settings: settings(s), Program: k.o.Program, Dir: dir, Env: k.o.Env, Log: k.o.Log,
 		Epoch: s.Epoch, Schema: schema, Conf: workload.Settings(), Standbys: s.Standbys(), FailoverGrace: s.FailoverGrace, OwnRoles: s.HealLinks, Front: s.Primary,
+		Tutorial: s.Tutorial,
 	})
 	return err
 }
@@ -279,6 +288,7 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 			line.Writers, line.Transactions, line.Moves, line.Unsent = cmp.Or(s.Writers, "all"), len(h.Transactions), len(h.Moves), h.Unsent()
 			line.Commit, line.Acknowledged, line.Lost, line.PauseMS = s.Commit, h.Acknowledged(), h.Lost(), h.Pause().Milliseconds()
 			line.AtOnce = atOnce(out.Run.Faults)
+			line.Rebuilt = rebuilt(out.Run.Events)
 		}
 		for _, n := range l.Mesh().Nodes() {
 			line.Majors = append(line.Majors, n.Major())
@@ -394,6 +404,9 @@ func settings(s *scenario.Scenario) (lines string) {
 	}
 	if s.DDLTriggers {
 		lines += "ddl_triggers: true\n"
+	}
+	if s.Tutorial {
+		lines += "roles: {follow: true}\nschema: {trust: [app]}\nslots: {max_bytes: 10GiB}\n"
 	}
 	if s.HasAbsence() { // the survivors' histories must not reach back to it either
 		lines += fmt.Sprintf("slots: {max_bytes: %dMiB}\nhistory: {max_bytes: %dMiB}\nrecovery: {rebuild_after: 2s}\n", fault.SlotLimitMiB, fault.SlotLimitMiB)

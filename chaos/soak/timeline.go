@@ -9,6 +9,7 @@ import (
 	"sort"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"healer/chaos/fault"
@@ -24,6 +25,10 @@ type timeline struct {
 	log   func(format string, args ...any)
 	// place names the nodes of a fault that is about to be made; it may be nil.
 	place func(fault.Fault) fault.Fault
+	// writes waits until the clients write, and returns why they do not. Only AwaitWrites needs it.
+	writes func(context.Context) error
+	// passing counts the faults in force that end at a fixed time.
+	passing atomic.Int32
 
 	mu      sync.Mutex
 	active  map[*struck]struct{}
@@ -33,6 +38,8 @@ type timeline struct {
 	together *history.FaultRecord
 	skipped  []string
 	troubles []error
+	// outages has the faults that have awaited writes in vain. It is complete when run returns.
+	outages []string
 }
 
 // struck is a fault that is in force.
@@ -106,6 +113,10 @@ func (t *timeline) one(ctx, waiting context.Context, e scenario.Event) {
 			return
 		}
 	}
+	if e.Until == "" && !e.AwaitWrites {
+		t.passing.Add(1)
+		defer t.passing.Add(-1)
+	}
 	s := t.inject(ctx, e.Fault)
 	if s == nil || e.For == 0 {
 		return
@@ -113,8 +124,25 @@ func (t *timeline) one(ctx, waiting context.Context, e scenario.Event) {
 	lasting, cancel := context.WithTimeout(ctx, e.For)
 	defer cancel()
 	t.hub.await(lasting, e.Until) // no event has the empty name
+	if e.AwaitWrites {
+		t.awaitWrites(ctx, e.Fault)
+	}
 	if ctx.Err() == nil {
 		t.end(ctx, s)
+	}
+}
+
+// awaitWrites demands that the clients write in spite of a fault, once those that pass are over.
+func (t *timeline) awaitWrites(ctx context.Context, f fault.Fault) {
+	for t.passing.Load() > 0 {
+		if !pause(ctx, 50*time.Millisecond) {
+			return
+		}
+	}
+	if err := t.writes(ctx); err != nil {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.outages = append(t.outages, fmt.Sprintf("a majority ran during %s, but %v", f, err))
 	}
 }
 

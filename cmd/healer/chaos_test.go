@@ -255,10 +255,10 @@ func TestFaults(t *testing.T) {
 	for _, k := range fault.Kinds() {
 		// Chores need clients, and are made in the test of these. Links are stopped in the scenario stopped-links,
 		// releases made in deployed-under-conflicts, and the role is moved and hosts stay away in the runs with --primary.
-		// The rest is in stalled-in-a-pause.
+		// A node refuses a row in lost-in-a-rebuild. The rest is in stalled-in-a-pause.
 		elsewhere := []fault.Kind{
 			fault.Command, fault.Deploy, fault.Switchover, fault.HAProxyReload, fault.LongAbsence, fault.NodeWipe,
-			fault.AgentWipe, fault.ServerReload, fault.Pause,
+			fault.AgentWipe, fault.ServerReload, fault.Pause, fault.ApplyRefuse,
 		}
 		if !slices.Contains(elsewhere, k.Kind) && !k.Kind.Chore() && !k.Kind.NeedsHealLinks() && !slices.ContainsFunc(all, func(s struck) bool { return s.Kind == k.Kind }) {
 			t.Errorf("%s is never made", k.Kind)

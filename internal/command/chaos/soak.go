@@ -282,6 +282,9 @@ func (f soakFlags) run(cmd *cobra.Command, d scenario.Drawing) error {
 			summary = cmd.ErrOrStderr()
 		}
 		fmt.Fprintf(summary, "a person was needed in %d of %d runs\n", t.NeedPerson, t.Runs)
+		if f.overlaps || t.Rebuilt > 0 {
+			fmt.Fprintf(summary, "agents rebuilt a node in %d of %d runs\n", t.Rebuilt, t.Runs)
+		}
 		if longest.PauseMS > 0 {
 			fmt.Fprintf(summary, "the longest time without a write was %d ms, in %s\n", longest.PauseMS, longest.Name)
 		}
@@ -333,6 +336,9 @@ func writeResult(cmd *cobra.Command, output string, l report.Result) error {
 	}
 	if l.Commit != "" {
 		fmt.Fprintf(w, "  commit: %s; of %d acknowledged writes %d are lost\n", l.Commit, l.Acknowledged, l.Lost)
+	}
+	if len(l.Rebuilt) > 0 {
+		fmt.Fprintf(w, "  agents rebuilt %s\n", strings.Join(l.Rebuilt, ", "))
 	}
 	writeUsage(w, "before", l.UsedBefore)
 	writeUsage(w, "after", l.UsedAfter)

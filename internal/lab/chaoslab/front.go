@@ -7,10 +7,9 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -65,29 +64,26 @@ func (l *Lab) StartHAProxy(ctx context.Context) (localpg.Connector, error) {
 		}
 		ports[i], l.front.release = addr, append(l.front.release, release)
 	}
-	var said strings.Builder
-	cmd := exec.CommandContext(ctx, l.opts.Program, "config", "haproxy", "--config", l.cluster.Path(), "--primary", ports[0], "--writable", ports[1])
-	cmd.Stderr = &said
-	config, err := cmd.Output()
-	if err != nil {
-		return nil, fmt.Errorf("healer config haproxy: %w: %s", err, said.String())
-	}
-	l.front.proxy, err = localhaproxy.Start(ctx, nil, l.opts.Dir, string(config))
+	config, err := l.output(ctx, "config", "haproxy", "--config", l.cluster.Path(),
+		"--primary", ports[0], "--writable", ports[1])
 	if err != nil {
 		return nil, err
 	}
-	host, port, err := net.SplitHostPort(ports[0])
-	return plainDSN(fmt.Sprintf("host=%s port=%s dbname=%s user=postgres sslmode=disable", host, port, l.mesh.Database())), err
+	l.front.proxy, err = localhaproxy.Start(ctx, nil, l.opts.Dir, config)
+	if err != nil {
+		return nil, err
+	}
+	_, port, err := net.SplitHostPort(ports[0])
+	return plainDSN(l.dsn(appRole, port)), err
 }
 
 // AllHosts finds the primary without HAProxy, by a connection string that lists every server.
 func (l *Lab) AllHosts() localpg.Connector {
-	var hosts []string
+	var ports []string
 	for _, s := range l.mesh.Nodes() {
-		hosts = append(hosts, s.Addr())
+		ports = append(ports, strconv.Itoa(s.Port()))
 	}
-	return plainDSN(fmt.Sprintf("postgresql://postgres@%s/%s?sslmode=disable&target_session_attrs=read-write&connect_timeout=1",
-		strings.Join(hosts, ","), l.mesh.Database()))
+	return plainDSN(l.dsn(appRole, ports...) + " target_session_attrs=read-write connect_timeout=1")
 }
 
 // plainDSN opens sessions as an application does, which overrides no setting of the server.

@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"healer/chaos/fault"
@@ -36,6 +39,8 @@ type Options struct {
 	FailoverGrace time.Duration
 	// OwnRoles gives each subscription a role of its own, so that one link can be locked out.
 	OwnRoles bool
+	// Tutorial gives Healer and the clients of the primary the roles of docs/tutorial.md, which are no superusers.
+	Tutorial bool
 	// Front prepares for StartHAProxy and Switchover.
 	Front bool
 	// Program is the healer binary that the agents run.
@@ -94,7 +99,10 @@ func Start(ctx context.Context, o Options) (_ *Lab, err error) {
 			err = errors.Join(err, l.Close())
 		}
 	}()
-	for _, part := range []func(context.Context) error{l.makeToken, l.startServers, l.startRoles, l.startStandbys, l.startNetwork, l.startWires, l.startAgents, l.listen} {
+	for _, part := range []func(context.Context) error{
+		l.makeToken, l.startServers, l.startRoles, l.startTutorial, l.startStandbys,
+		l.startNetwork, l.startWires, l.startAgents, l.listen,
+	} {
 		if err := part(ctx); err != nil {
 			return nil, fmt.Errorf("lab: %w", err)
 		}
@@ -107,7 +115,10 @@ func (l *Lab) startServers(ctx context.Context) error {
 	for i := range names {
 		names[i] = fmt.Sprintf("n%d", i+1)
 	}
-	o := localpg.Options{Names: names, Majors: l.opts.Majors, Engine: l.opts.Engine, Epoch: l.opts.Epoch, Schema: l.opts.Schema, Links: true, Loopback: true, Conf: l.opts.Conf, Log: l.opts.Log}
+	o := localpg.Options{
+		Names: names, Majors: l.opts.Majors, Engine: l.opts.Engine, Epoch: l.opts.Epoch, Schema: l.opts.schema(),
+		Scram: l.opts.Tutorial, Links: true, Loopback: true, Conf: l.opts.Conf, Log: l.opts.Log,
+	}
 	l.disks = mountDisks(l.opts.Dir, names)
 	if l.disks.why == nil {
 		o.Dir = l.disks.dir
@@ -155,8 +166,15 @@ func (l *Lab) inside(a localcluster.Address) localcluster.Address {
 
 // view returns how an agent reaches a node: each has its own proxy to each server.
 func (l *Lab) view(agent string, a localcluster.Address) localcluster.Address {
-	a.DSN = fmt.Sprintf("host=127.0.0.1 port=%d dbname=%s user=postgres sslmode=disable", l.sql[pair{agent, a.Node}].proxy.Port(), l.mesh.Database())
+	a.DSN = l.dsn(healerRole, strconv.Itoa(l.sql[pair{agent, a.Node}].proxy.Port()))
 	return l.inside(a)
+}
+
+// dsn returns a connection string that lists these ports of the loopback address.
+func (l *Lab) dsn(role string, ports ...string) string {
+	hosts := slices.Repeat([]string{"127.0.0.1"}, len(ports))
+	return fmt.Sprintf("host=%s port=%s dbname=%s %s sslmode=disable",
+		strings.Join(hosts, ","), strings.Join(ports, ","), l.mesh.Database(), l.opts.login(role))
 }
 
 // enter moves the calling thread to an agent's host.

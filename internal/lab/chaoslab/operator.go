@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 
 	"healer/chaos/history"
 	"healer/internal/data/repair/gate"
@@ -39,6 +40,18 @@ func (l *Lab) Operate(ctx context.Context, node string, args ...string) error {
 		return fmt.Errorf("%w: %s", err, out)
 	}
 	return nil
+}
+
+// output returns what a command of the agents' program prints.
+func (l *Lab) output(ctx context.Context, args ...string) (string, error) {
+	var said strings.Builder
+	cmd := exec.CommandContext(ctx, l.opts.Program, args...)
+	cmd.Stderr = &said
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("healer %s: %w: %s", strings.Join(args, " "), err, said.String())
+	}
+	return string(out), nil
 }
 
 // Operated returns the commands of Operate with what they printed.

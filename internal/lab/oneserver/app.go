@@ -44,6 +44,8 @@ type Options struct {
 	OneWriter bool
 	// Quorum: it has `commit: quorum`.
 	Quorum bool
+	// Savepoints lets the clients roll back to savepoints, and adds one that does so with large imports.
+	Savepoints bool
 }
 
 // App is the application.
@@ -108,6 +110,10 @@ func (a *App) Start(ctx context.Context, start time.Time) {
 	}
 	for i := range count {
 		c := &client{app: a, number: i, direct: i >= clients, dice: rand.New(rand.NewPCG(a.opts.Seed, uint64(i)))}
+		a.done.Go(func() { c.run(ctx) })
+	}
+	if a.opts.Savepoints {
+		c := &client{app: a, number: count, imports: true, dice: rand.New(rand.NewPCG(a.opts.Seed, uint64(count)))}
 		a.done.Go(func() { c.run(ctx) })
 	}
 }

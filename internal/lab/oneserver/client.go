@@ -28,6 +28,8 @@ type client struct {
 	// direct: it lists all hosts, so it may find a deposed primary that nobody has closed yet. That must acknowledge
 	// nothing, but its rows are stale. So this client only writes, and its sessions are no sign that the role has moved.
 	direct bool
+	// imports: it makes large imports, and nothing else.
+	imports bool
 }
 
 // step is the body of a transaction. It records in t what it does.
@@ -46,6 +48,9 @@ func (c *client) kinds() []kind {
 	if c.number == 0 {
 		return []kind{{"slow transfer", 1, c.slowTransfer, true}}
 	}
+	if c.imports {
+		return []kind{{"import", 1, largeImport, false}}
+	}
 	all := []kind{
 		{"transfer", 20, c.transfer, false},
 		{"audit", 12, audit, true},
@@ -56,6 +61,9 @@ func (c *client) kinds() []kind {
 		{"purge", 5, c.purge, false},
 		{"swap", 14, c.swap, false},
 		{"read", 14, c.read, true},
+	}
+	if c.app.opts.Savepoints {
+		all = append(all, kind{"revision", 12, c.revise, false})
 	}
 	return slices.DeleteFunc(all, func(k kind) bool { return c.direct && k.single })
 }
@@ -73,18 +81,26 @@ func (c *client) draw() kind {
 }
 
 func (c *client) run(ctx context.Context) {
-	for wait(ctx) {
+	for wait(ctx, pace) {
 		if err := c.session(ctx); err != nil {
 			c.app.complain(err)
 		}
 	}
 }
 
-func wait(ctx context.Context) bool {
+// pause returns the time before the client's next transaction.
+func (c *client) pause() time.Duration {
+	if c.imports {
+		return time.Duration(c.sequence+1) * importPause
+	}
+	return pace
+}
+
+func wait(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-time.After(pace):
+	case <-time.After(d):
 		return true
 	}
 }
@@ -98,7 +114,7 @@ func (c *client) session(ctx context.Context) error {
 	}
 	return session(opening, way, func(conn *pgx.Conn) error {
 		node, err := admit(opening, conn)
-		for n := 0; err == nil && (c.number%2 == 0 || n < shortSession) && wait(ctx); n++ {
+		for n := 0; err == nil && (c.number%2 == 0 || n < shortSession) && wait(ctx, c.pause()); n++ {
 			err = c.transact(ctx, conn, node)
 		}
 		return err
@@ -195,7 +211,8 @@ func (c *client) slowTransfer(ctx context.Context, conn *pgx.Conn, t *Transactio
 func audit(ctx context.Context, conn *pgx.Conn, t *Transaction) error {
 	var a Audit
 	err := conn.QueryRow(ctx, `select (select coalesce(sum(balance), 0) from one.account), (select count(*) from one.child c
-		where not exists (select from one.parent p where p.id = c.parent and p.token = c.parent_token))`).Scan(&a.Total, &a.Orphans)
+		where not exists (select from one.parent p where p.id = c.parent and p.token = c.parent_token)),
+		(select count(*) from one.draft where state = $1)`, undone).Scan(&a.Total, &a.Orphans, &a.RolledBack)
 	if err == nil {
 		t.Audit = &a
 	}

@@ -50,10 +50,11 @@ type Transaction struct {
 	Audit *Audit `json:"audit,omitempty"`
 }
 
-// Audit is one snapshot's total of the accounts, and its number of children without a parent.
+// Audit is one snapshot's total of the accounts, and its numbers of orphans and of rows that were rolled back.
 type Audit struct {
-	Total   int64 `json:"total"`
-	Orphans int64 `json:"orphans"`
+	Total      int64 `json:"total"`
+	Orphans    int64 `json:"orphans"`
+	RolledBack int64 `json:"rolled_back,omitempty"`
 }
 
 func (t Transaction) writes() bool { return len(t.Puts) > 0 }
@@ -125,7 +126,7 @@ func (h History) Lost() (count int) {
 	return count
 }
 
-// Pause returns the longest time between two acknowledged writes, or for which clients have tried in vain after the last.
+// Pause returns the longest time before an acknowledged write, or for which clients have tried in vain after the last.
 func (h History) Pause() (longest time.Duration) {
 	var ends []time.Duration
 	for _, t := range h.Transactions {
@@ -137,7 +138,7 @@ func (h History) Pause() (longest time.Duration) {
 	if len(ends) == 0 {
 		return h.LastError
 	}
-	longest = max(0, h.LastError-ends[len(ends)-1])
+	longest = max(ends[0], h.LastError-ends[len(ends)-1])
 	for i := 1; i < len(ends); i++ {
 		longest = max(longest, ends[i]-ends[i-1])
 	}

@@ -39,6 +39,7 @@ func Judge(h History) (all []check.Violation) {
 		{"acknowledged", j.acknowledged},
 		{"succession", j.succession},
 		{"whole", j.whole},
+		{"rolled_back", j.rolledBack},
 		{"total", j.total},
 		{"job_once", func() []string { return j.once(job, func(r Row) string { return r.Key }) }},
 		{"name_once", func() []string { return j.once(name, func(r Row) string { return r.Value }) }},
@@ -133,7 +134,7 @@ func (j judge) whole() (found []string) {
 	for _, e := range j.ends {
 		want, twice := j.replay(e)
 		found = append(found, twice...)
-		for _, table := range []string{ledger, account, job, name, parent, child} {
+		for _, table := range []string{ledger, account, job, name, parent, child, draft} {
 			keys := slices.AppendSeq(slices.Collect(maps.Keys(want[table])), maps.Keys(e.Tables[table]))
 			slices.Sort(keys)
 			for _, key := range slices.Compact(keys) {
@@ -180,6 +181,23 @@ func (j judge) replay(e end) (want Tables, wrong []string) {
 		}
 	}
 	return want, wrong
+}
+
+// rolledBack: nothing that a client has rolled back to a savepoint is in any read, or on a node at the end.
+func (j judge) rolledBack() (found []string) {
+	for _, e := range j.ends {
+		for _, key := range slices.Sorted(maps.Keys(e.Tables[draft])) {
+			if strings.HasPrefix(e.Tables[draft][key], undone) {
+				found = append(found, fmt.Sprintf("draft %s was rolled back, but is on %s", key, e.nodes))
+			}
+		}
+	}
+	for _, t := range j.Transactions {
+		if t.Audit != nil && t.Audit.RolledBack > 0 {
+			found = append(found, fmt.Sprintf("%s has read %d drafts that were rolled back", t, t.Audit.RolledBack))
+		}
+	}
+	return found
 }
 
 // total: transfers keep the total, in every read and at the end.

@@ -164,6 +164,15 @@ func TestJudge(t *testing.T) {
 			s.arrive("again")
 		}, []string{"whole"}},
 		{"a read has another total", func(s *story) { s.read("n2", 1500*ms, Transaction{Audit: &Audit{Total: 7}}) }, []string{"total"}},
+		{"one node has a rolled-back row", func(s *story) {
+			s.Ends["n3"].put(Row{draft, "job 1", undone})
+		}, []string{"whole", "rolled_back"}},
+		{"a read has a rolled-back row", func(s *story) {
+			s.read("n2", 1500*ms, Transaction{Audit: &Audit{Total: accounts * opening, RolledBack: 1}})
+		}, []string{"rolled_back"}},
+		{"a row from before a savepoint is gone", func(s *story) {
+			s.of("job").Puts = append(s.of("job").Puts, Row{draft, "job before", "kept"})
+		}, []string{"whole"}},
 		{"a job runs twice", func(s *story) { s.arrive("lost job", "job") }, []string{"job_once"}},
 		{"a name is given twice", func(s *story) { s.arrive("lost name") }, []string{"name_once"}},
 		{"a serial number is given twice", func(s *story) {
@@ -229,5 +238,13 @@ func TestPauseWithoutEnd(t *testing.T) {
 		if got := s.Pause(); got != want {
 			t.Errorf("with the last error at %s: %s, want %s", lastError, got, want)
 		}
+	}
+}
+
+func TestPauseBeforeTheFirstWrite(t *testing.T) {
+	var s story
+	s.write("first", "n2", 4990*ms, transfer())
+	if got := s.Pause(); got != 5*time.Second {
+		t.Errorf("%s, want 5s", got)
 	}
 }

@@ -22,6 +22,7 @@ const (
 	parent   = "parent"
 	child    = "child"
 	register = "register"
+	draft    = "draft"
 )
 
 const (
@@ -44,6 +45,7 @@ func Schema() []string {
 		`create table one.child (token text primary key, parent bigint not null references one.parent, parent_token text not null)`,
 		`create index on one.child (parent)`,
 		`create table one.register (id int primary key, token text not null)`,
+		`create table one.draft (id text primary key, state text not null, body text storage external)`,
 	}
 }
 
@@ -59,6 +61,8 @@ func ownSeries(index, nodes int) string {
 	return fmt.Sprintf(`alter sequence one.parent_id_seq increment %d start %d restart`, nodes, index+1)
 }
 
+const draftValue = `concat_ws(' ', state, md5(body))`
+
 // allRows selects table, key and value of every row, in one snapshot. A child has the value of its parent.
 const allRows = `select 'ledger', token, node from one.ledger
 	union all select 'account', id::text, balance::text from one.account
@@ -66,7 +70,8 @@ const allRows = `select 'ledger', token, node from one.ledger
 	union all select 'name', token, name from one.name
 	union all select 'parent', token, id || ' of ' || token from one.parent
 	union all select 'child', token, parent || ' of ' || parent_token from one.child
-	union all select 'register', id::text, token from one.register`
+	union all select 'register', id::text, token from one.register
+	union all select 'draft', id, ` + draftValue + ` from one.draft`
 
 // Read returns what each node has.
 func Read(ctx context.Context, nodes []workload.Node) (map[string]Tables, error) {

@@ -1,0 +1,85 @@
+package chaoslab
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"healer/internal/lab/localcluster"
+	"healer/internal/lab/localpg"
+)
+
+// The roles of docs/tutorial.md. Each has its name as its password.
+const (
+	healerRole = "healer"
+	appRole    = "app"
+)
+
+// login returns the part of a connection string that names one of these roles; the superuser, if the lab lacks them.
+func (o Options) login(role string) string {
+	if !o.Tutorial {
+		return "user=postgres"
+	}
+	return "user=" + role + " password=" + role
+}
+
+// schema returns Schema, which with Tutorial the application's role runs.
+func (o Options) schema() []string {
+	if !o.Tutorial {
+		return o.Schema
+	}
+	roles := []string{
+		`create role app login password 'app'`,
+		`create role healer login password 'healer'`,
+		`alter database app owner to app`,
+		`set role app`,
+	}
+	return slices.Concat(roles, o.Schema, []string{`reset role`})
+}
+
+// Only a superuser may publish all tables, so `healer node add` lists them.
+const listTablesSQL = `do $$ declare
+	mesh name := '` + localpg.Publication + `';
+	tables text := string_agg(format('%I.%I', schemaname, tablename), ', ') from pg_tables where tableowner = 'app';
+begin
+	execute format('drop publication %1$I; create publication %1$I for table %2$s', mesh, tables);
+	execute format('alter publication %I owner to healer', mesh);
+end $$`
+
+const ownSubscriptionsSQL = `do $$ declare s record; begin
+	for s in select subname, replace(subconninfo, 'user=postgres', 'user=healer password=healer') as dsn
+		from pg_subscription
+	loop
+		execute format('alter subscription %I connection %L', s.subname, s.dsn);
+		execute format('alter subscription %I owner to healer', s.subname);
+	end loop;
+end $$`
+
+// startTutorial leaves the mesh as `healer grants` and `healer node add` do. The latter cannot make it, because each
+// subscription has to lead through a proxy of its own.
+func (l *Lab) startTutorial(ctx context.Context) error {
+	if !l.opts.Tutorial {
+		return nil
+	}
+	path := filepath.Join(l.opts.Dir, "grants.yaml")
+	file := l.cluster.File().With(func(a localcluster.Address) localcluster.Address {
+		a.DSN += " " + l.opts.login(healerRole)
+		return a
+	})
+	if err := file.Write(path); err != nil {
+		return err
+	}
+	grants, err := l.output(ctx, "grants", "--config", path)
+	if err != nil {
+		return err
+	}
+	for _, sql := range []string{listTablesSQL, grants, ownSubscriptionsSQL} {
+		for _, node := range l.Names() {
+			if err := l.mesh.Exec(ctx, node, sql); err != nil {
+				return fmt.Errorf("give the mesh to Healer's role: %w", err)
+			}
+		}
+	}
+	return l.mesh.WaitStreaming(ctx)
+}
