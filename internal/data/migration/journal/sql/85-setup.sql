@@ -83,6 +83,10 @@ BEGIN
 	ELSIF owner <> (SELECT pg_get_userbyid(relowner) FROM pg_class WHERE oid = 'healer_ddl.journal'::regclass) THEN
 		EXECUTE format('ALTER TABLE healer_ddl.journal OWNER TO %I', owner);
 	END IF;
+	IF NOT EXISTS (SELECT FROM healer_ddl.subscriptions()) THEN -- a dump may have brought another server's OIDs
+		DELETE FROM healer_ddl.keyless;
+		DELETE FROM healer_ddl.recent;
+	END IF;
 	INSERT INTO pg_subscription_rel (srsubid, srrelid, srsubstate)
 	SELECT DISTINCT s.oid, r.srrelid, r.srsubstate FROM pg_subscription s JOIN pg_database d ON d.oid = s.subdbid AND d.datname = current_database(), pg_subscription_rel r
 	WHERE s.subname = ANY (subscriptions) AND NOT s.subenabled AND NOT EXISTS (SELECT FROM pg_subscription_rel WHERE srsubid = s.oid)
