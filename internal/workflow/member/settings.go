@@ -21,7 +21,8 @@ type setting struct {
 }
 
 // settingsSQL selects the roles and settings of a server. It leaves out the roles that agents create for subscriptions, and
-// settings that describe the state of one node: that it records no schema changes, or is read-only.
+// settings that describe the state of one node: that it records no schema changes, or is read-only. Nor does it select one that
+// lets clients write on a read-only node.
 const settingsSQL = `SELECT jsonb_build_object(
 	'roles', (SELECT jsonb_object_agg(rolname, pg_has_role(oid, 'SET')) FROM pg_roles),
 	'settings', (SELECT jsonb_agg(jsonb_build_object('role', r.rolname, 'local', setdatabase <> 0,
@@ -29,6 +30,7 @@ const settingsSQL = `SELECT jsonb_build_object(
 		FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) s
 		WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
 			AND coalesce(r.rolname, '') !~ '^healer_apply_' AND s !~ '^healer\.'
+			AND (s !~* '^default_transaction_read_only=(of|f|n|0)' OR setrole IN (SELECT subowner FROM pg_subscription))
 			AND NOT (setrole = 0 AND s ~ '^default_transaction_read_only=')))`
 
 // serverSettings holds what ALTER DATABASE and ALTER ROLE have set on one server, and the roles that Healer can act as there.
