@@ -72,7 +72,8 @@ func (f *failures) note(log *slog.Logger, node string, err error) []topology.Fin
 
 func newSuccessors(o *observer, view func() election.View) *successors {
 	copying := o.cfg.Roles.Follow && o.cfg.Schema.Triggers && o.cfg.Writers == config.WritersPrimary
-	return &successors{observer: o, view: view, roles: roles.Mesh{Servers: o.servers, Local: o.cfg.Roles.Local, Copy: copying}, peers: map[string]*successor{}}
+	mesh := roles.Mesh{Servers: o.servers, Local: o.cfg.Roles.Local, Copy: copying, Advise: o.cfg.Mode != config.ModeAuto}
+	return &successors{observer: o, view: view, roles: mesh, peers: map[string]*successor{}}
 }
 
 func (s *successors) start(ctx context.Context) {
@@ -204,7 +205,9 @@ func (s *successors) inherit(ctx context.Context, live []string) {
 		}
 	}
 	heir, err := s.roles.TakeOver(ctx, s.node, last, peers)
-	s.heir.Store(heir)
+	if heir != nil {
+		s.heir.Store(heir)
+	}
 	if err != nil {
 		s.log.Warn("cannot copy the latest changes to database roles before this node becomes the primary; will copy them later", "error", err)
 	}

@@ -109,7 +109,7 @@ func chosenGrants(c *config.Config, role string, readable bool) (out []grants.St
 		out = append(out, eventTriggers(role, readable))
 	}
 	if c.Schema.Triggers && c.Roles.Follow {
-		out = append(out, grants.Statement{Why: "To give this node the primary's roles and passwords, except those that lead to a superuser's rights", SQL: roles.Grant(role)})
+		out = append(out, grants.Statement{Why: "To give this node the primary's roles and passwords, except those that lead to a superuser's rights", SQL: roles.Grant(role, c.Roles.Local)})
 	}
 	return out
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // The kinds of properties.
@@ -19,6 +20,8 @@ const (
 	kindPrivilege       = "privilege"
 	kindSetting         = "setting"
 	kindDatabaseSetting = "database setting"
+	// kindDigest stands for a password whose hash Healer's role may not read.
+	kindDigest = "digest"
 )
 
 const password = "PASSWORD"
@@ -52,6 +55,12 @@ func (p Property) String() string {
 	return p.Name + " of the database"
 }
 
+// decidesWriters reports whether the property is a setting that overrides the one by which agents open and close nodes.
+func (p Property) decidesWriters() bool {
+	isSetting := p.Kind == kindSetting || p.Kind == kindDatabaseSetting
+	return isSetting && strings.TrimPrefix(p.Name, "default_") == "transaction_read_only"
+}
+
 // Change makes a property as it is on the primary.
 type Change struct {
 	Property
@@ -61,6 +70,13 @@ type Change struct {
 	Local bool `json:"-"`
 	// Obstacle is why agents cannot make the change, if that is known.
 	Obstacle string `json:"-"`
+	// opens is set if the property lets clients write on a node that is not the primary, so that no node should have it.
+	opens bool
+}
+
+// due returns the changes that agents may try.
+func due(changes []Change) []Change {
+	return slices.DeleteFunc(slices.Clone(changes), func(c Change) bool { return c.Local || c.Obstacle != "" })
 }
 
 // Compare returns what a node needs to be like the primary, in the order in which to make it. local has the roles of roles.local.
@@ -68,15 +84,19 @@ func Compare(primary, node State, local []string) (changes []Change) {
 	all := maps.Clone(node.properties)
 	maps.Copy(all, primary.properties)
 	for p := range all {
-		if !differs(p, primary, node) {
+		opens := primary.opens(p, local) || node.opens(p, local)
+		if !opens && !differs(p, primary, node) {
 			continue
 		}
-		c := Change{Property: p, Local: isLocal(p, primary, node, local)}
+		c := Change{Property: p, Local: isLocal(p, primary, node, local), opens: opens}
 		if value, has := primary.properties[p]; has {
 			c.Value = &value
 		}
 		if p.Kind == kindRole && c.Value == nil && !node.followed(p.Role) {
 			c.Obstacle = "this role was not copied from a primary, so agents do not drop it"
+		}
+		if p.decidesWriters() {
+			c.Obstacle = "agents do not copy a setting that decides who may write"
 		}
 		changes = append(changes, c)
 	}
@@ -84,6 +104,20 @@ func Compare(primary, node State, local []string) (changes []Change) {
 		return cmp.Or(cmp.Compare(a.turn(), b.turn()), cmp.Compare(a.Grantor, b.Grantor), cmp.Compare(a.Role, b.Role), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 	})
 	return changes
+}
+
+// opens reports whether the property exempts clients from the server's read-only default. Apply workers need that.
+func (s State) opens(p Property, local []string) bool {
+	value, has := s.properties[p]
+	if !has || !p.decidesWriters() {
+		return false
+	}
+	if p.Role == s.agent || slices.Contains(s.workers, p.Role) || slices.Contains(local, p.Role) {
+		return false
+	}
+	return slices.ContainsFunc([]string{"off", "false", "no", "0"}, func(word string) bool {
+		return strings.HasPrefix(word, strings.ToLower(value)) // PostgreSQL accepts abbreviations
+	})
 }
 
 func differs(p Property, primary, node State) bool {
@@ -98,6 +132,8 @@ func differs(p Property, primary, node State) bool {
 		return false
 	case p.Kind == kindAttribute && p.Name == password: // it is missing if it cannot be read
 		return wanted && want != have && (had || !node.has(p.Role))
+	case p.Kind == kindDigest:
+		return wanted && had && want != have
 	case p.Kind == kindSetting, p.Kind == kindDatabaseSetting:
 		return p.Role != primary.agent && (wanted != had || want != have) // agents set their own
 	}
@@ -110,7 +146,7 @@ func isLocal(p Property, primary, node State, local []string) bool {
 	is := func(role, attribute string) bool { return primary.is(role, attribute) || node.is(role, attribute) }
 	kept := func(role string) bool { return slices.Contains(local, role) || is(role, "SUPERUSER") }
 	switch {
-	case kept(p.Role), p.Kind == kindMembership && (kept(p.Name) || is(p.Name, "REPLICATION")):
+	case kept(p.Role), p.Kind == kindDigest, p.Kind == kindMembership && (kept(p.Name) || is(p.Name, "REPLICATION")):
 		return true
 	case p.Kind == kindMembership, p.Kind == kindPrivilege:
 		_, gains := primary.properties[p]

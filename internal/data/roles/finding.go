@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/postgres"
 	"healer/topology"
 )
 
@@ -17,13 +18,51 @@ func (m Mesh) Findings(differences map[string][]Change) (found []topology.Findin
 	if detail := describe(differences, true); detail != "" {
 		found = append(found, topology.Finding{Code: "local_roles_differ", Detail: detail, Remedy: "if the difference is not intended, " + remedy})
 	}
-	if !m.Copy {
+	switch {
+	case !m.Copy:
 		remedy = "let agents copy roles and settings (docs/roles.md); or " + remedy
+	case m.Advise:
+		remedy = "set mode: auto, so that agents copy roles; or " + remedy +
+			" (for a password, use the hash that pg_dumpall --roles-only prints on the primary)"
 	}
 	if detail := describe(differences, false); detail != "" {
 		found = append(found, topology.Finding{Code: "roles_differ", Detail: detail, Remedy: remedy + "; or list the role under roles.local"})
 	}
-	return found
+	return append(found, m.openings(differences)...)
+}
+
+// openings describes the settings that let clients write on any node. Making them on all nodes is no remedy.
+func (m Mesh) openings(differences map[string][]Change) []topology.Finding {
+	resets := map[string]string{}
+	for node, changes := range differences {
+		for _, c := range changes {
+			if c.opens {
+				resets[c.reset(m.Servers[node].Database())] = c.String()
+			}
+		}
+	}
+	if len(resets) == 0 {
+		return nil
+	}
+	names := slices.Compact(slices.Sorted(maps.Values(resets)))
+	sql := strings.Join(slices.Sorted(maps.Keys(resets)), "; ")
+	return []topology.Finding{{
+		Code:   "roles_differ",
+		Detail: "clients can write on a node that is not the primary, because this is off: " + strings.Join(names, ", "),
+		Remedy: "run on each node as a superuser: BEGIN READ WRITE; " + sql + "; COMMIT",
+	}}
+}
+
+// reset returns the statement that removes a setting.
+func (p Property) reset(database string) string {
+	who := "ALL"
+	if p.Role != "" {
+		who = postgres.Ident(p.Role)
+	}
+	if p.Kind == kindDatabaseSetting {
+		who += " IN DATABASE " + postgres.Ident(database)
+	}
+	return "ALTER ROLE " + who + " RESET " + p.Name
 }
 
 // Failure describes, for the primary, why a node's roles cannot be read or changed.
@@ -35,13 +74,13 @@ func Failure(node string, err error) topology.Finding {
 	return topology.Finding{Code: "roles_differ", Detail: fmt.Sprintf("agents cannot compare or copy the roles on %s: %v", node, err), Remedy: remedy}
 }
 
-// missed has a remedy, because the agent no longer knows what has changed on its node if it was restarted during the term.
+// missed is for a node whose changes agents cannot merge with the primary's. The remedy makes its state the oldest.
 func missed(node string, primary reading) error {
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "roles_differ", Node: node, Err: errors.New("this node has changes to roles from before the failover that the new primary lacks, so Healer does not overwrite its roles; pg_dumpall --roles-only on both shows the difference"),
 		Hint: fmt.Sprintf("repeat those changes on %s; then, to let Healer overwrite the roles of %s, run there as a superuser: "+
-			`BEGIN READ WRITE; SELECT healer_ddl.follow_roles(healer_ddl.followed() || '{"term": %d, "serial": 0}'); COMMIT`,
-			primary.Primary, node, primary.Term),
+			`BEGIN READ WRITE; SELECT healer_ddl.follow_roles(healer_ddl.followed() - 'term' - 'serial'); COMMIT`,
+			primary.Primary, node),
 	}
 }
 
@@ -68,7 +107,7 @@ func named(changes []Change, local bool) (names []string) {
 	}
 	for _, c := range changes {
 		switch {
-		case c.Local != local, whole[c.Role] && c.Kind != kindRole:
+		case c.opens, c.Local != local, whole[c.Role] && c.Kind != kindRole:
 		case c.Obstacle != "":
 			names = append(names, fmt.Sprintf("%s (%s)", c, c.Obstacle))
 		default:

@@ -3,7 +3,6 @@ package roles
 import (
 	"context"
 	"errors"
-	"maps"
 	"sync"
 	"time"
 
@@ -13,8 +12,8 @@ import (
 // Heir remembers what a primary had when it took over. With that it can tell its own changes from those that it has missed.
 type Heir struct {
 	node, lastPrimary string
-	// ids has, by OID, the ids that the node's roles had on the last primary.
-	ids map[string]string
+	// own is what the node had before it served. It is empty if that could not be read.
+	own State
 
 	mu sync.Mutex
 	// base is the latest state of an earlier term that the node has.
@@ -26,31 +25,36 @@ type Heir struct {
 }
 
 // TakeOver gives the next primary what it has missed, or it would undo that on all nodes. The source is the last primary if that
-// is given, and otherwise the peer that has followed it furthest. Whatever fails, CatchUp can make up for it, unless there is no Heir.
+// is given, and otherwise the peer that has followed it furthest. Whatever fails, CatchUp makes up for it or reports it.
+// There is no Heir if nothing is copied, or the node has begun to serve already.
 func (m Mesh) TakeOver(ctx context.Context, node, lastPrimary string, peers []string) (*Heir, error) {
-	if !m.Copy {
+	if !m.Copy || m.Advise {
 		return nil, nil
 	}
 	nodes := append([]string{node}, peers...)
 	states, errs := m.readAll(ctx, nodes)
-	if errs[0] != nil {
-		return nil, errs[0]
+	h := &Heir{node: node, lastPrimary: lastPrimary, own: states[0], base: states[0], asked: map[string]bool{}}
+	if !h.own.permitted {
+		return h, errs[0]
 	}
-	h := &Heir{node: node, lastPrimary: lastPrimary, ids: states[0].taken.IDs, base: states[0], asked: map[string]bool{}}
 	source := 0
 	for i, s := range states {
 		if later := s.taken.compare(states[source].taken.position); s.permitted && (later > 0 || later == 0 && nodes[i] == lastPrimary) {
 			source = i
 		}
 	}
+	if h.own.led > states[source].taken.Term {
+		return nil, nil
+	}
 	if source == 0 {
 		return h, errors.Join(errs...)
 	}
-	if _, err := m.follow(ctx, node, states[source].asPrimary(), false); err != nil {
+	if _, err := m.Follow(ctx, node, states[source].asPrimary()); err != nil {
 		return h, err
 	}
-	h.base = states[source]
-	return h, errors.Join(errs...)
+	own, err := read(ctx, m.Servers[node], true)
+	h.own, h.base = own, states[source]
+	return h, errors.Join(append(errs, err)...)
 }
 
 // readAll gives all but the first node only half of the time, so that a slow one leaves some to copy from another.
@@ -69,8 +73,8 @@ func (m Mesh) readAll(ctx context.Context, nodes []string) ([]State, []error) {
 	return states, errs
 }
 
-// CatchUp gives a serving primary what it has missed and the peer has. What has changed on the primary since its takeover is newer,
-// and stays. CatchUp reads each peer once in a term, and reports whether it has taken anything; primary is then out of date.
+// CatchUp gives a serving primary what it has missed and the peer has, and reports whether it has taken anything;
+// primary is then out of date. It fails for as long as the two differ and it cannot tell which is newer.
 func (m Mesh) CatchUp(ctx context.Context, h *Heir, peer string, primary State) (took bool, _ error) {
 	if h == nil || !h.mayAsk(peer, primary) {
 		return false, nil
@@ -81,66 +85,64 @@ func (m Mesh) CatchUp(ctx context.Context, h *Heir, peer string, primary State) 
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.lacks(peer, theirs) {
+	if !h.lacks(peer, theirs, primary) {
 		h.asked[peer] = true
 		return false, nil
 	}
-	now, err := read(ctx, m.Servers[h.node], true)
-	if err != nil {
-		return false, err
+	want, whole := h.merge(theirs, primary, m.Local)
+	if len(due(Compare(want, primary, m.Local))) > 0 || !want.taken.equal(primary.taken) {
+		took = true
+		whole, err = m.takeLate(ctx, h, theirs)
 	}
-	if _, err := m.follow(ctx, h.node, h.merged(theirs, now), false); err != nil {
+	switch {
+	case err != nil:
 		return false, err
+	case whole:
+		h.base, h.asked[peer] = theirs, true
+	case len(due(Compare(want, theirs, m.Local))) > 0:
+		return took, missed(peer, primary.taken)
 	}
-	h.base, h.asked[peer] = theirs, true
-	return true, nil
+	return took, nil
+}
+
+// takeLate merges under a lock, because clients may change roles at any moment.
+func (m Mesh) takeLate(ctx context.Context, h *Heir, theirs State) (whole bool, _ error) {
+	err := m.transact(ctx, h.node, func(tx transaction) error {
+		if h.own.versions != nil { // without them, merge changes no role
+			if _, err := tx.tx.Exec(ctx, "SELECT healer_ddl.lock_roles()"); err != nil {
+				return err
+			}
+		}
+		now, err := read(ctx, tx, true)
+		if err != nil {
+			return err
+		}
+		var want State
+		want, whole = h.merge(theirs, now, m.Local)
+		_, err = m.level(ctx, tx, now, want)
+		return err
+	})
+	return whole, err
 }
 
 // mayAsk is false if the primary's term has not begun with this takeover.
 func (h *Heir) mayAsk(peer string, primary State) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.term == 0 && primary.taken.Inherited == h.base.taken.position {
+	begun := primary.taken.Inherited == h.base.taken.position || !h.own.permitted
+	if h.term == 0 && begun {
 		h.term = primary.taken.Term
 	}
 	return primary.permitted && h.term == primary.taken.Term && !h.asked[peer]
 }
 
 // lacks allows for changes on a live predecessor that its agent has not counted any more.
-func (h *Heir) lacks(peer string, theirs State) bool {
-	if peer == h.lastPrimary {
-		return theirs.taken.Term < h.term && theirs.taken.compare(h.base.taken.position) >= 0
+func (h *Heir) lacks(peer string, theirs, primary State) bool {
+	switch {
+	case theirs.taken.Term == 0, theirs.taken.Term >= h.term:
+		return false
+	case peer == h.lastPrimary:
+		return theirs.taken.compare(h.base.taken.position) >= 0
 	}
-	return theirs.taken.exceeds(reading{position: position{Term: h.term}, Inherited: h.base.taken.position}, peer)
-}
-
-// merged returns theirs with the changes that have led from base to now.
-func (h *Heir) merged(theirs, now State) State {
-	want := theirs.asPrimary()
-	want.taken = now.taken
-	want.taken.Inherited = theirs.taken.position
-	current := map[string]string{} // the primary has given its roles new ids
-	for oid, id := range h.ids {
-		current[id] = now.taken.IDs[oid]
-	}
-	for p, id := range want.properties {
-		if p.Kind == kindRole && current[id] != "" {
-			want.properties[p] = current[id]
-		}
-	}
-	all := maps.Clone(h.base.properties)
-	maps.Copy(all, now.properties)
-	for p := range all {
-		was, had := h.base.properties[p]
-		is, has := now.properties[p]
-		madeHere := !theirs.has(p.Role) && h.ids[now.oid(p.Role)] == ""
-		switch {
-		case had == has && (was == is || p.Kind == kindRole) && !madeHere:
-		case has:
-			want.properties[p] = is
-		default:
-			delete(want.properties, p)
-		}
-	}
-	return want
+	return theirs.taken.exceeds(primary.taken, peer) && theirs.taken.exceeds(h.base.taken, peer)
 }

@@ -2,12 +2,12 @@ package roles_test
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"time"
 
 	"healer/internal/data/roles"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/primary/term"
 )
 
 // holding runs sql in a transaction that lasts until the result is called.
@@ -104,16 +104,79 @@ func TestLaterRolesAreNotOverwritten(t *testing.T) {
 	l := staleLab(t)
 	led, _, err := l.roles.Lead(t.Context(), "n3", 2, roles.State{})
 	l.Must(err)
-	_, err = l.roles.Follow(t.Context(), "n2", led)
-	if err == nil {
+	if _, err := l.roles.Follow(t.Context(), "n2", led); err == nil {
 		t.Fatal("n2 has followed a stale primary")
 	}
+	led, _, err = l.roles.Lead(t.Context(), "n3", 3, led)
+	l.Must(err)
+	_, err = l.roles.Follow(t.Context(), "n2", led)
+	if err == nil {
+		t.Fatal("n2 has followed a stale primary in its next term")
+	}
+	if _, err := l.roles.TakeOver(t.Context(), "n2", "n3", []string{"n3"}); err == nil {
+		t.Fatal("n2 has inherited from a stale primary")
+	}
 	l.alike("n1", "n2")
-	_, sql, _ := strings.Cut(roles.Failure("n2", err).Remedy, "as a superuser: ")
-	l.Exec("n2", sql)
-	l.follow("n3", 2, "n1", "n2")
+	l.paste("n2", roles.Failure("n2", err).Remedy)
+	l.follow("n3", 3, "n1", "n2")
 	const web = "SELECT rolpassword FROM pg_authid WHERE rolname = 'web'"
 	if want := l.Text("n3", web); l.Text("n2", web) != want || l.Text("n1", web) != want {
 		t.Error("n2 after the remedy, or the lost primary, has not followed")
+	}
+}
+
+func TestTakeoverUndoesNoNewerChange(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	old := l.lead("n1", 1)
+	heir, err := l.roles.TakeOver(t.Context(), "n3", "n1", []string{"n1", "n2"})
+	l.Must(err)
+	l.Text("n3", "SELECT pg_replication_origin_create($1)::text", term.Record{Number: 2, Node: "n3"}.Name("app"))
+	l.Exec("n3", "ALTER ROLE leaver NOLOGIN; ALTER ROLE web RENAME TO former; CREATE ROLE web")
+	want := l.Text("n3", everything)
+
+	if _, err := l.roles.Follow(t.Context(), "n3", old); err == nil {
+		t.Error("the old primary's agent has changed the new primary")
+	}
+	_, err = l.roles.TakeOver(t.Context(), "n3", "n1", []string{"n1", "n2"})
+	l.Must(err)
+	l.catchUp(heir, "n1")
+	l.expect("n3", everything, want)
+}
+
+func TestCatchUpLeavesWhatMayBeNewer(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	l.Exec("n1", "CREATE ROLE guest")
+	l.follow("n1", 1, "n2", "n3")
+	l.Exec("n1", "ALTER ROLE guest LOGIN; GRANT web TO guest; ALTER ROLE leaver NOLOGIN; ALTER ROLE web SET work_mem = 100")
+	l.follow("n1", 1, "n2")
+	heir, err := l.roles.TakeOver(t.Context(), "n3", "", nil)
+	l.Must(err)
+	led := l.lead("n3", 2)
+	const meanwhile = "ALTER ROLE guest NOLOGIN; REVOKE web FROM guest; ALTER ROLE web SET work_mem = 200"
+	l.Exec("n3", meanwhile)
+	_, err = l.roles.CatchUp(t.Context(), heir, "n2", led)
+	if err == nil {
+		t.Fatal("what was left out is not reported")
+	}
+	l.Exec("n1", meanwhile) // what one server would have
+	l.alike("n1", "n3")
+
+	l.paste("n2", roles.Failure("n2", err).Remedy)
+	l.catchUp(heir, "n2")
+	l.follow("n3", 2, "n2")
+	l.alike("n1", "n2")
+}
+
+func TestFailureToReadAtTakeoverIsReported(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	l.Exec("n1", "ALTER ROLE leaver NOLOGIN")
+	l.Exec("n3", unrecorded+"ALTER FUNCTION healer_ddl.role_secrets RENAME TO gone")
+	heir := l.takeOverDespite("n3", "", "n1", "n1", "n2")
+	l.Exec("n3", unrecorded+"ALTER FUNCTION healer_ddl.gone RENAME TO role_secrets")
+	if _, err := l.roles.CatchUp(t.Context(), heir, "n1", l.lead("n3", 2)); err == nil {
+		t.Error("n1's last change would be overwritten unreported")
 	}
 }

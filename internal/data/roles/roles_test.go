@@ -1,6 +1,9 @@
 package roles_test
 
 import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -26,11 +29,34 @@ func newLab(t *testing.T) lab {
 			CREATE ROLE loader IN ROLE pg_execute_server_program; CREATE TABLE invoice (id int PRIMARY KEY); CREATE EXTENSION pg_stat_statements`},
 		Conf: map[string]string{"log_statement": "all", "shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "all"},
 	})}
-	l.Everywhere(grants.Script("healer") + journal.Script("healer") + ";" + roles.Grant("healer"))
+	l.Everywhere(grants.Script("healer") + journal.Script("healer") + ";" + roles.Grant("healer", []string{"mine"}))
 	m := journaltest.Connect(l.Lab, "healer", journal.Settings{Record: true, Roles: true}, false)
 	l.roles = roles.Mesh{Servers: m.Servers, Local: []string{"mine"}, Copy: true}
 	l.follow("n1", 1, "n2", "n3")
 	return l
+}
+
+const unrecorded = "SET LOCAL healer.record_ddl = off; "
+
+func (l lab) lead(primary string, term uint64) roles.State {
+	l.Helper()
+	led, _, err := l.roles.Lead(l.Context(), primary, term, roles.State{})
+	l.Must(err)
+	return led
+}
+
+func (l lab) expect(node, query, want string) {
+	l.Helper()
+	if got := l.Text(node, query); got != want {
+		l.Errorf("%s has\n%s\nwant\n%s", node, got, want)
+	}
+}
+
+// paste runs the SQL of a remedy.
+func (l lab) paste(node, remedy string) {
+	l.Helper()
+	_, sql, _ := strings.Cut(remedy, "as a superuser: ")
+	l.Exec(node, sql)
 }
 
 // follow does what the primary's agent does, and returns its findings.
@@ -122,16 +148,12 @@ func TestWhatLeadsToASuperuserIsOnlyReported(t *testing.T) {
 	l.Exec("n1", `CREATE ROLE root SUPERUSER; CREATE ROLE mine; ALTER ROLE loader LOGIN PASSWORD 'x'; GRANT loader TO healer;
 		ALTER DATABASE app SET dynamic_library_path = '$libdir:/tmp'`)
 	const refused = " (only a superuser may change that), "
-	want := `local_roles_differ: a failover to n2 would change role "mine", role "root"` + "\n" +
+	want := `local_roles_differ: a failover to n2 would change role "mine", role "root", PASSWORD of role "loader"` + "\n" +
 		`roles_differ: a failover to n2 would change dynamic_library_path of the database` + refused + `the membership of role "healer" in "loader"` + refused +
 		`LOGIN of role "loader"` + refused + `role "reports" (this role was not copied from a primary, so agents do not drop it)` + "\n"
 	if got := l.follow("n1", 1, "n2"); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
-	l.Exec("n2", `SET LOCAL ROLE healer; INSERT INTO healer_ddl.role_changes VALUES ('[
-		{"kind": "attribute", "role": "web", "name": "SUPERUSER", "value": "true"}, {"kind": "attribute", "role": "postgres", "name": "PASSWORD", "value": "x"},
-		{"kind": "membership", "role": "web", "name": "postgres", "value": "set"}, {"kind": "setting", "role": "web", "name": "plpgsql.variable_conflict", "value": "error"}]');
-		SELECT healer_ddl.follow_roles(healer_ddl.role_secrets() - 'passwords')`)
 	l.roles.Copy = false
 	l.Exec("n1", "ALTER ROLE leaver NOLOGIN")
 	if got := l.follow("n1", 1, "n2"); !strings.Contains(got, `LOGIN of role "leaver"`) {
@@ -140,6 +162,121 @@ func TestWhatLeadsToASuperuserIsOnlyReported(t *testing.T) {
 	if after := l.Text("n2", everything); after != before {
 		t.Errorf("n2 had\n%s\nand now has\n%s", before, after)
 	}
+}
+
+func TestGuardRefusesWhatItDoesNotList(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	l.Exec("n2", "CREATE ROLE mine LOGIN PASSWORD 'x'; CREATE ROLE analyst PASSWORD 'x' IN ROLE pg_read_all_data")
+	l.follow("n1", 1, "n2")
+	before := l.Text("n2", everything)
+	const ask = `SET LOCAL ROLE healer; INSERT INTO healer_ddl.role_changes VALUES (
+		'[{"kind": %q, "role": %q, "name": %q, "value": %s}]');
+		SELECT healer_ddl.follow_roles(jsonb_build_object('ids', jsonb_build_object('mine'::regrole::oid, 'x/1')))`
+	for _, c := range [][]any{
+		{"attribute", "web", "SUPERUSER", "true"},
+		{"attribute", "postgres", "PASSWORD", `"x"`},
+		{"attribute", "analyst", "LOGIN", "true"},
+		{"attribute", "mine", "LOGIN", "null"},
+		{"role", "mine", "", "null"},
+		{"role", "mine", "", `"x/2"`},
+		{"membership", "web", "postgres", `"set"`},
+		{"membership", "healer", "pg_read_all_data", `"inherit"`},
+		{"membership", "healer", "analyst", `"set"`},
+		{"membership", "healer", "mine", `"set"`},
+		{"membership", "healer", "pg_read_all_stats", "null"},
+		{"membership", "mine", "web", `"set"`},
+		{"membership", "pg_monitor", "web", `"set"`},
+		{"privilege", "mine", "CREATE", "false"},
+		{"setting", "", "search_path", `"public"`},
+		{"setting", "web", "plpgsql.variable_conflict", `"error"`},
+		{"setting", "web", "Default_Transaction_Read_Only", `"off"`},
+		{"database setting", "", "default_transaction_read_only", `"off"`},
+		{"database setting", "postgres", "search_path", `"public"`},
+	} {
+		l.Exec("n2", fmt.Sprintf(ask, c...))
+		if l.Text("n2", everything) != before {
+			t.Fatalf("%q is allowed", c)
+		}
+	}
+	l.expect("n2", "SELECT string_agg(r, ' ' ORDER BY r) FROM jsonb_object_keys(healer_ddl.role_secrets() -> 'passwords') r",
+		"leaver web")
+}
+
+func TestWhoMayWriteIsCheckedAndNotCopied(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	before := l.Text("n2", everything)
+	l.Exec("n1", "ALTER ROLE web SET default_transaction_read_only = on")
+	if got := l.follow("n1", 1, "n2"); !strings.HasPrefix(got, "roles_differ") {
+		t.Errorf("a role that is read-only on one node: %q", got)
+	}
+	l.expect("n2", everything, before)
+
+	l.Everywhere(`ALTER ROLE web SET default_transaction_read_only = on;
+		ALTER ROLE leaver IN DATABASE app SET default_transaction_read_only = 'F'`)
+	left, err := l.roles.Follow(t.Context(), "n2", l.lead("n1", 1))
+	l.Must(err)
+	found := l.roles.Findings(map[string][]roles.Change{"n2": left})
+	if len(found) != 1 {
+		t.Fatalf("a role that may write on all nodes: %v", found)
+	}
+	l.paste("n1", found[0].Remedy)
+	l.paste("n2", found[0].Remedy)
+	if got := l.follow("n1", 1, "n2"); got != "" {
+		t.Errorf("after the remedy: %s", got)
+	}
+}
+
+func TestAdviceChangesNoRole(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	l.roles.Advise = true
+	before := l.Text("n2", everything)
+	l.Exec("n1", "ALTER ROLE web PASSWORD 'new'")
+	if got := l.follow("n1", 1, "n2"); !strings.Contains(got, `PASSWORD of role "web"`) {
+		t.Errorf("got %q", got)
+	}
+	_, err := l.roles.TakeOver(t.Context(), "n2", "n1", []string{"n1"})
+	l.Must(err)
+	l.expect("n2", everything, before)
+}
+
+func TestDumpBringsNoOIDs(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	const remembers = "SELECT (healer_ddl.followed() ? 'ids')::text"
+	own := l.Mesh.Node("n1").DSN()
+	bin := l.Text("n1", "SELECT setting FROM pg_config WHERE name = 'BINDIR'")
+	run := func(input, program string, args ...string) string {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), filepath.Join(bin, program), args...)
+		cmd.Stdin, cmd.Stderr = strings.NewReader(input), t.Output()
+		out, err := cmd.Output()
+		l.Must(err)
+		return string(out)
+	}
+	// The same server is the hardest case, because it has the same system identifier, as a clone does.
+	loaded := func(database, sql string) bool {
+		t.Helper()
+		l.Exec("n1", "CREATE DATABASE "+database)
+		script := run("", "pg_dump", "--no-subscriptions", own) + "RESET ALL;" + sql
+		return strings.HasSuffix(run(script, "psql", "-XqAt", "-v", "ON_ERROR_STOP=1", own+" dbname="+database), "false\n")
+	}
+	l.Exec("n1", "INSERT INTO healer_ddl.keyless VALUES (1); INSERT INTO healer_ddl.recent VALUES (1, 1, 'added')")
+	if !loaded("today", `SELECT healer_ddl.subscribe('{}'); SELECT (healer_ddl.followed() <> '{}'
+		OR EXISTS (TABLE healer_ddl.keyless) OR EXISTS (TABLE healer_ddl.recent))::text`) {
+		t.Error("a loaded dump has the OIDs of its source")
+	}
+
+	l.Exec("n1", unrecorded+`CREATE OR REPLACE FUNCTION healer_ddl.followed() RETURNS jsonb LANGUAGE sql STABLE
+		AS $$SELECT '{"term": 1, "serial": 1, "ids": {"16385": "1:n1/16385"}}'::pg_catalog.jsonb$$`)
+	if !loaded("earlier", journal.Script("healer")+";"+remembers) {
+		t.Error("an upgrade has adopted the OIDs in the dump of an earlier version")
+	}
+	l.Exec("n1", journal.Script("healer"))
+	l.expect("n1", remembers, "true")
 }
 
 func TestSuccessorGivesLargeObjectsOtherOIDs(t *testing.T) {

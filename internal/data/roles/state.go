@@ -1,12 +1,10 @@
 package roles
 
 import (
-	"cmp"
 	"context"
-	"maps"
 	"strings"
 
-	"healer/postgres"
+	"healer/internal/primary/term"
 )
 
 // State is what a node has.
@@ -17,36 +15,12 @@ type State struct {
 	agent     string
 	permitted bool
 	taken     reading
-}
-
-// position orders the states of all primaries. Serial grows with each change within a primary's Term.
-type position struct {
-	Term   uint64 `json:"term"`
-	Serial uint64 `json:"serial"`
-}
-
-func (p position) compare(o position) int {
-	return cmp.Or(cmp.Compare(p.Term, o.Term), cmp.Compare(p.Serial, o.Serial))
-}
-
-// reading says which state of a primary a node has taken.
-type reading struct {
-	position
-	Primary string `json:"primary"`
-	// Inherited is the latest state of an earlier term that this one includes.
-	Inherited position `json:"inherited"`
-	// IDs has, by OID, the id that each of the node's roles last had on a primary.
-	IDs map[string]string `json:"ids"`
-}
-
-func (r reading) equal(o reading) bool {
-	return r.position == o.position && r.Inherited == o.Inherited && maps.Equal(r.IDs, o.IDs)
-}
-
-// exceeds reports whether the node has followed an earlier primary further than the given one has. What only a lost primary
-// itself has does not count: it is given up like its unsent commits, because it could come back long after it was last wanted.
-func (r reading) exceeds(primary reading, node string) bool {
-	return r.Term < primary.Term && r.Primary != node && r.compare(primary.Inherited) > 0
+	// versions has a value for each role that any ALTER ROLE changes. It is nil if healer_ddl is too old for that.
+	versions map[string]string
+	// workers are the owners of the subscriptions.
+	workers []string
+	// led is the latest term that the node knows of, if it is that term's primary.
+	led uint64
 }
 
 func (s State) id(role string) string { return s.properties[Property{Kind: kindRole, Role: role}] }
@@ -65,6 +39,13 @@ func (s State) is(role, attribute string) bool {
 	return is
 }
 
+// agrees reports whether both have the same value for a property, or both lack it.
+func (s State) agrees(o State, p Property) bool {
+	mine, has := s.properties[p]
+	theirs, have := o.properties[p]
+	return has == have && mine == theirs
+}
+
 // followed reports whether a primary has had the node's role.
 func (s State) followed(role string) bool { return s.taken.IDs[s.oid(role)] != "" }
 
@@ -75,13 +56,19 @@ func (s State) isAnother(role string, primary State) bool {
 	return same && now != was
 }
 
+// permittedSQL accepts the function only in a superuser's schema, where no other role can have put it.
+const permittedSQL = `SELECT to_jsonb(EXISTS (
+	SELECT FROM pg_proc f JOIN pg_namespace n ON n.oid = pronamespace JOIN pg_roles r ON r.oid = nspowner
+	WHERE nspname = 'healer_ddl' AND proname = 'follow_roles' AND rolsuper
+		AND has_function_privilege(f.oid, 'EXECUTE')))`
+
 // propertiesSQL reads what any role may. It leaves out the roles that agents make for the apply workers, and the predefined ones, which
-// differ between major versions. It accepts the function only in a superuser's schema, where no other role can have put it.
+// differ between major versions.
 const propertiesSQL = `WITH r AS (SELECT * FROM pg_roles WHERE rolname !~ '^(pg_|healer_apply_)'),
 	who AS (SELECT oid, rolname FROM r UNION ALL SELECT 0, ''), d AS (SELECT * FROM pg_database WHERE datname = current_database())
-SELECT jsonb_build_object('agent', session_user, 'properties', jsonb_agg(p), 'permitted', EXISTS (
-	SELECT FROM pg_proc f JOIN pg_namespace n ON n.oid = pronamespace JOIN r ON r.oid = nspowner
-	WHERE nspname = 'healer_ddl' AND proname = 'follow_roles' AND rolsuper AND has_function_privilege(f.oid, 'EXECUTE')))
+SELECT jsonb_build_object('agent', session_user, 'properties', jsonb_agg(p), 'database', current_database(),
+	'marks', ARRAY(SELECT roname FROM pg_replication_origin),
+	'workers', ARRAY(SELECT pg_get_userbyid(subowner) FROM pg_subscription))
 FROM (
 	SELECT 'role', rolname::text, '', '', (SELECT system_identifier FROM pg_control_system()) || ':' || $1::text || '/' || oid FROM r
 	UNION ALL SELECT 'attribute', rolname, name, '', value FROM r, LATERAL (VALUES ('SUPERUSER', rolsuper::text), ('REPLICATION', rolreplication::text),
@@ -99,33 +86,62 @@ FROM (
 		FROM pg_db_role_setting JOIN who ON who.oid = setrole, unnest(setconfig) s WHERE setdatabase IN (0, (SELECT oid FROM d))
 ) p(kind, role, name, grantor, value)`
 
-// read includes the passwords only if they are to be copied. Otherwise they would differ by their salts.
-func read(ctx context.Context, s *postgres.Server, copying bool) (State, error) {
+// source is a server, or a transaction on one.
+type source interface {
+	Name() string
+	JSON(ctx context.Context, into any, sql string, args ...any) error
+}
+
+// read includes the passwords only on request. Unless they are copied, they differ by their salts.
+// It reads the position first, so that it never gives old properties the position of new ones.
+func read(ctx context.Context, s source, secrets bool) (State, error) {
+	state := State{properties: map[Property]string{}}
+	if secrets {
+		if err := state.readSecrets(ctx, s); err != nil {
+			return State{}, err
+		}
+	}
 	var public struct {
-		Agent      string
-		Permitted  bool
-		Properties []Change
+		Agent, Database string
+		Marks, Workers  []string
+		Properties      []Change
 	}
 	if err := s.JSON(ctx, &public, propertiesSQL, s.Name()); err != nil {
 		return State{}, err
 	}
-	state := State{properties: map[Property]string{}, agent: public.Agent, permitted: public.Permitted && copying}
+	state.agent, state.workers = public.Agent, public.Workers
 	for _, p := range public.Properties {
 		state.properties[p.Property] = *p.Value
 	}
-	if !state.permitted {
-		return state, nil
+	var latest term.Record
+	for _, mark := range public.Marks {
+		if r, is := term.ParseRecord(public.Database, mark); is && r.Number > latest.Number {
+			latest = r
+		}
+	}
+	if latest.Node == s.Name() {
+		state.led = latest.Number
+	}
+	return state, nil
+}
+
+func (s *State) readSecrets(ctx context.Context, from source) error {
+	if err := from.JSON(ctx, &s.permitted, permittedSQL); err != nil || !s.permitted {
+		return err
 	}
 	var secret struct {
 		reading
-		Passwords map[string]string
+		Passwords, Digests, Versions map[string]string
 	}
-	if err := s.JSON(ctx, &secret, "SELECT healer_ddl.role_secrets()"); err != nil {
-		return State{}, err
+	if err := from.JSON(ctx, &secret, "SELECT healer_ddl.role_secrets()"); err != nil {
+		return err
 	}
-	state.taken = secret.reading
+	s.taken, s.versions = secret.reading, secret.Versions
 	for role, hash := range secret.Passwords {
-		state.properties[Property{Kind: kindAttribute, Role: role, Name: password}] = hash
+		s.properties[Property{Kind: kindAttribute, Role: role, Name: password}] = hash
 	}
-	return state, nil
+	for role, digest := range secret.Digests {
+		s.properties[Property{Kind: kindDigest, Role: role, Name: password}] = digest
+	}
+	return nil
 }
