@@ -56,6 +56,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.record_statement(sql text, more jsonb DEFA
 	SELECT healer_ddl.record_event_triggers();
 	SELECT healer_ddl.emit(jsonb_set(author, '{settings}', (author -> 'settings') || healer_ddl.custom_settings(sql))
 		|| jsonb_build_object('kind', 'statement', 'sql', spelled) || jsonb_strip_nulls(more || jsonb_build_object('roles', healer_ddl.named_roles(spelled),
+			'rights', healer_ddl.rights_of(((author || more) ->> 'role')::name, spelled),
 			'owners', CASE WHEN sql ~* '^drop\s+owned\M' THEN (SELECT coalesce(jsonb_object_agg(object, owner), '{}') FROM healer_ddl.owners()) END)))
 	FROM healer_ddl.author() author, healer_ddl.with_session_user(sql) spelled
 $$;

@@ -135,6 +135,7 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.apply_record(r jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
 	ran boolean := false;
+	loans text;
 	deferred numeric := healer_ddl.deferred_writes();
 	written jsonb := CASE WHEN r ->> 'script' = 'begin' THEN healer_ddl.writes() END;
 BEGIN
@@ -146,6 +147,7 @@ BEGIN
 	END IF;
 	PERFORM healer_ddl.end_filling();
 	PERFORM healer_ddl.provide_roles(r) WHERE r ? 'roles';
+	loans := healer_ddl.lend_rights(r) WHERE r ->> 'kind' <> 'rows';
 	IF r ->> 'kind' = 'rows' THEN
 		INSERT INTO healer_ddl.staged VALUES (r -> 'rows');
 		RETURN false;
@@ -169,6 +171,7 @@ BEGIN
 		RAISE feature_not_supported USING MESSAGE = format('its kind is unknown: %s', r ->> 'kind');
 	END IF;
 	PERFORM healer_ddl.refuse_deferred(deferred), healer_ddl.clean_session();
+	EXECUTE loans;
 	RETURN ran;
 END $$;
 
@@ -181,6 +184,7 @@ DECLARE
 	parts text[];
 	schemas oid[];
 	deferred numeric;
+	loans text;
 BEGIN
 	IF sql ~* '^(create\s+type\M.*\mas\s+enum|alter\s+type\M.*\madd\s+value)\M' IS NOT TRUE OR r -> 'version' <> '1'
 		OR NOT healer_ddl.may_become(r ->> 'role', session_user) OR healer_ddl.forgets_origin(current_setting('server_version_num')::integer) AND healer_ddl.in_worker()
@@ -196,8 +200,10 @@ BEGIN
 	END IF;
 	deferred := healer_ddl.deferred_writes();
 	PERFORM healer_ddl.end_filling();
+	loans := healer_ddl.lend_rights(r);
 	PERFORM healer_ddl.run(r ->> 'role', regexp_replace(sql, '^(alter(?:"[^"]*"|[^"''$])*\madd\s+value)\M(?!\s+if\M)', '\1 IF NOT EXISTS ', 'i'), r -> 'settings');
 	PERFORM healer_ddl.refuse_deferred(deferred), healer_ddl.clean_session();
+	EXECUTE loans;
 	RETURN true;
 END $$;
 DROP FUNCTION IF EXISTS healer_ddl.shuns_subtransactions;
