@@ -209,8 +209,7 @@ func (t *tailAttempt) open(ctx context.Context) (err error) {
 		}
 	}
 	// A fenced node cannot be the source: its rows include unsent transactions of its own, which may yet be undone.
-	away := t.FencedOff(obs.Names())
-	source := sourceAmong(slices.DeleteFunc(names, func(n string) bool { return slices.Contains(away, n) }), obs, t.Terms.Primary())
+	source := t.Terms.sourceAmong(names, t.FencedOff(obs.Names()), obs)
 	if source == "" {
 		return noSource(obs, node)
 	}

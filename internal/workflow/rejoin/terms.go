@@ -1,7 +1,6 @@
 package rejoin
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -25,20 +24,10 @@ type Terms struct {
 	ReadOnly func(ctx context.Context, node string) error
 }
 
-// sourceAmong chooses the node whose rows are authoritative. It prefers nodes that have applied the transactions of all primaries
-// in order, and among those the primary. If there is none, it takes a node that was merely lagging. It returns "" if all nodes
-// were deposed.
-func sourceAmong(nodes []string, obs topology.Observation, primary string) string {
-	for _, unfit := range []func(topology.Observation, string) bool{term.Unverified, term.WasDeposed} {
-		fit := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return unfit(obs, n) })
-		if slices.Contains(fit, primary) {
-			return primary
-		}
-		if len(fit) > 0 {
-			return slices.Min(fit)
-		}
-	}
-	return ""
+// sourceAmong chooses the node whose rows count, other than the excluded ones; empty if there is none.
+func (t *Terms) sourceAmong(nodes, excluded []string, obs topology.Observation) string {
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(excluded, n) })
+	return term.Source(obs, nodes, t.Primary(), t.OneWriter)
 }
 
 // compareAfterTerms runs the comparison. In tables where a node may have rows from discarded or misordered transactions, the
@@ -78,10 +67,7 @@ func (r *Run) authoritativeTables(ctx context.Context, c comparison) (source str
 		return "", nil, err
 	}
 	unsettled := slices.ContainsFunc(nodes, func(n string) bool { return term.Unverified(obs, n) })
-	source = sourceAmong(slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(exposed, n) }), obs, r.Terms.Primary())
-	if term.Unverified(obs, source) || source == "" {
-		source = cmp.Or(restoredAmong(nodes, exposed, obs, r.Terms.OneWriter), source)
-	}
+	source = r.Terms.sourceAmong(nodes, exposed, obs)
 	switch {
 	case r.Terms.OneWriter && (unsettled || len(exposed) > 0):
 		tables = c.specs
@@ -89,17 +75,6 @@ func (r *Run) authoritativeTables(ctx context.Context, c comparison) (source str
 		tables, _ = pending(exposed, topology.Observation{Nodes: []topology.NodeState{{Owed: marks}}}, c.specs)
 	}
 	return source, tables, nil
-}
-
-// restoredAmong returns a deposed node that has followed the only writer in order since its tail was undone; "" if there is none.
-// Unlike a node that is behind, it may have confirmed commits. None of the nodes may be fenced.
-func restoredAmong(nodes, exposed []string, obs topology.Observation, oneWriter bool) string {
-	for _, node := range nodes {
-		if oneWriter && !term.WasBehind(obs, node) && !slices.Contains(exposed, node) {
-			return node
-		}
-	}
-	return ""
 }
 
 // mayHaveTail returns those of the nodes whose apply workers may have received discarded transactions, and the servers' records
