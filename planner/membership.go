@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"healer/events"
+	"healer/internal/primary/term"
 	"healer/topology"
 )
 
@@ -147,6 +148,9 @@ func marked(n topology.NodeState) (origins []string) {
 
 // leftPaused reports whether n's fence of origin must be left over from a rebuild that was killed while it took its snapshot.
 func (m member) leftPaused(n topology.NodeState, origin string) bool {
+	if term.WasDeposed(m.obs, origin) { // only its rejoin keeps its tail from the other nodes
+		return false
+	}
 	o, _ := m.obs.Node(origin)
 	_, fenced := n.FenceOf(origin)
 	_, gap := n.GapOf(origin)

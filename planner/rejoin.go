@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/primary/term"
 	"healer/topology"
 )
 
@@ -82,7 +83,7 @@ func checkBars(server topology.NodeState, read []topology.NodeState) *Refusal {
 		bar, ok := n.BarOf(server.Name)
 		switch {
 		case !ok:
-		case bar.Reason == topology.BarRebuild:
+		case bar.Reason == topology.BarRebuild, bar.Reason == term.CannotFollow:
 			return refuse(RebuildUnfinished, server.Name, rebuild(server),
 				"the rebuild of %s is not finished yet", server.Name).wait(true)
 		case bar.Reason == topology.BarReadmit:

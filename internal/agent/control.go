@@ -16,6 +16,7 @@ import (
 	"healer/internal/agent/schedule"
 	"healer/internal/concurrent/beat"
 	"healer/internal/data/repair/repairs"
+	"healer/internal/primary/ladder"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -78,6 +79,7 @@ func (c *controller) applyOrder(e control.Entry) {
 		c.table.Acknowledge(control.PlanOf(e.Subject).Node)
 		c.scheduler.retryNow.Store(true)
 		c.table.RetrySchemas()
+		c.scheduler.followers.with((*ladder.Ladder).Retry)
 	case e.Kind == control.RepairApproval && !e.Ended:
 		c.scheduler.retryNow.Store(true)
 		c.table.RetrySchemas()

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"healer/internal/workflow/member"
 	"healer/internal/workflow/schemachange"
 	"healer/planner"
+	"healer/postgres"
 	"healer/topology"
 )
 
@@ -53,13 +55,14 @@ func (s *scheduler) climb(ctx context.Context, w planner.World, acts bool) []pla
 	for _, node := range d.Unblock {
 		s.background.Go(func() { s.unblock(ctx, node) })
 	}
+	s.callOff(ctx, d.CallOff)
 	if d.Rebuild != nil {
 		s.background.Go(func() { s.refill(ctx, w.Observation, d) })
 	}
 	if d.Apply == nil {
-		return nil
+		return d.Stuck
 	}
-	return []planner.Case{*d.Apply}
+	return append(d.Stuck, *d.Apply)
 }
 
 // linkPlanEnded tells the ladder how a plan has ended, if that is its own.
@@ -93,12 +96,26 @@ func (s *scheduler) unblock(ctx context.Context, node string) {
 	defer s.followers.unblocking.Delete(node)
 	ctx, cancel := context.WithTimeout(ctx, checkLimit)
 	defer cancel()
-	pids, err := access.EndBlockers(ctx, s.servers[node])
-	if err != nil {
+	if err := endBlockers(ctx, s.servers[node], s.log); err != nil {
 		s.log.Debug("cannot look for sessions that block replication", "node", node, "error", err)
 	}
+}
+
+func endBlockers(ctx context.Context, on *postgres.Server, log *slog.Logger) error {
+	pids, err := access.EndBlockers(ctx, on)
 	if len(pids) > 0 {
-		s.log.Warn("terminated sessions whose locks blocked replication from the primary", "node", node, "pids", pids)
+		log.Warn("terminated sessions whose locks blocked replication from the primary", "node", on.Name(), "pids", pids)
+	}
+	return err
+}
+
+// callOff lets a node confirm commits again. After a failure, the next pass finds the same bars.
+func (s *scheduler) callOff(ctx context.Context, bars []ladder.Bar) {
+	ctx, cancel := context.WithTimeout(ctx, checkLimit)
+	defer cancel()
+	for _, b := range bars {
+		err := s.engine.ForgetMark(ctx, b.On, b.Node, b.Mark)
+		s.log.Info("calling off a rebuild that has not changed the node", "node", b.Node, "on", b.On, "error", err)
 	}
 }
 
@@ -108,8 +125,12 @@ func (s *scheduler) refill(ctx context.Context, obs topology.Observation, d ladd
 	if failure == nil && out.State == executor.Yielded {
 		failure = &topology.Fault{Class: topology.Conflict, Err: errors.New("another plan is running")}
 	}
+	if failure == nil && out.Err != nil {
+		failure = &topology.Fault{Class: topology.ClassOf(out.Err), Err: out.Err}
+	}
 	s.observer.observe(ctx) // an older observation would still show the node as barred
-	s.followers.with(func(l *ladder.Ladder) { l.Rebuilt(d.Rebuild.Plan.Node, failure, time.Now()) })
+	ended := ladder.Outcome{Failure: failure, Emptied: out.Member.Emptied, Copied: out.Member.Copied}
+	s.followers.with(func(l *ladder.Ladder) { l.Rebuilt(d.Rebuild.Plan.Node, ended, time.Now()) })
 	s.passes.now()
 }
 

@@ -111,6 +111,8 @@ func (r *roleDriver) onServer(ctx context.Context, a role.Action, res *role.Resu
 		}
 	case role.EndSessions:
 		err = r.endSessions(ctx, a.Node)
+	case role.EndBlockers:
+		err = endBlockers(ctx, r.servers[a.Node], r.log)
 	case role.ReadSessions:
 		var s access.Sessions
 		s, err = own.Sessions(ctx, a.Before)

@@ -36,13 +36,10 @@ func (r *roleDriver) applyStored(ctx context.Context, sub topology.Subscription)
 	obs, _ := r.observer().view.fresh()
 	own, _ := obs.Node(r.node)
 	repair := r.jobs().saved.repairs.Begin(repairs.Purpose{Work: permit.Work(planner.Recovery), Node: sub.Provider})
-	done, err := r.stores.Apply(ctx, sub, repair.Target(own, sub.Provider, sub, conflict.ApplyRemote))
-	if len(done.Ended) > 0 {
-		r.log.Warn("terminated sessions whose locks blocked the failover", "pids", done.Ended)
-	}
-	if done.Transactions > 0 {
+	applied, err := r.stores.Apply(ctx, sub, repair.Target(own, sub.Provider, sub, conflict.ApplyRemote))
+	if applied > 0 {
 		r.log.Info("applied the commits of the old primary that this agent had stored on disk",
-			"of", sub.Provider, "transactions", done.Transactions, "took", time.Since(began))
+			"of", sub.Provider, "transactions", applied, "took", time.Since(began))
 	}
 	return err
 }

@@ -51,7 +51,7 @@ func (s *scheduler) next() []string {
 
 // readmit runs the plan that brings a refused node back, either by reconciling its rows with those of the other nodes or by
 // rebuilding it as fill says.
-func (s *scheduler) readmit(ctx context.Context, obs topology.Observation, r *planner.Readmission, fill member.FillOptions) executor.Outcome {
+func (s *scheduler) readmit(ctx context.Context, obs topology.Observation, r *planner.Readmission, fill member.FillOptions) workflow.Outcome {
 	p := r.Plan
 	job := s.job(r.Trigger, p, obs)
 	job.Member = member.Choices{
@@ -75,7 +75,7 @@ func (s *scheduler) readmit(ctx context.Context, obs topology.Observation, r *pl
 		s.log.Warn("node is taken back: it was readmitted, and its rows were reconciled with those of the other nodes",
 			"node", p.Node, "report", out.Member.Reconciled.Text(p.Node))
 	}
-	return out.Outcome
+	return out
 }
 
 func (s *scheduler) stillAllowed(node string) error {

@@ -198,6 +198,13 @@ func (c *controller) recoveryOfNode(node string) string {
 			return t.PlanID(c.cfg.Cluster)
 		}
 	}
+	for _, link := range c.table.Links() {
+		for _, f := range link.Trigger.Links {
+			if f.Subscriber == node {
+				return link.Plan.ID
+			}
+		}
+	}
 	return ""
 }
 

@@ -84,6 +84,38 @@ func (in Input) indispensable(node string) string {
 	return "no other node could replace the primary " + in.Primary + " without losing commits that " + node + " has received"
 }
 
+// Bar is a bar, and the node that stores it.
+type Bar struct {
+	On string
+	topology.Bar
+}
+
+// announced returns the bars of a rebuild that has done no more than keep its node from confirming.
+func (in Input) announced() (bars []Bar) {
+	obs := in.World.Observation
+	for _, on := range obs.Nodes {
+		for _, b := range on.Bars {
+			n, _ := obs.Node(b.Node)
+			if b.Reason == Code && !obs.Rebuilding(b.Node) && subscribes(n) {
+				bars = append(bars, Bar{On: on.Name, Bar: b})
+			}
+		}
+	}
+	return bars
+}
+
+// subscribes reports whether a node is seen to have no subscription that a rebuild has disabled.
+func subscribes(n topology.NodeState) bool {
+	for _, sub := range n.Subscriptions {
+		_, fenced := n.FenceOf(sub.Provider)
+		active := sub.Enabled || sub.Halted || sub.TakenOver()
+		if sub.Provider != "" && !active && !fenced {
+			return false
+		}
+	}
+	return n.Reachable
+}
+
 // begun returns the node whose rebuild is unfinished; empty if there is none.
 func (in Input) begun() string {
 	for _, name := range in.World.Observation.Names() {

@@ -6,25 +6,25 @@
 //  1. End the sessions whose locks hold up the node.
 //  2. Apply the waiting transactions in Healer's own session.
 //  3. Copy the schema and the new tables from the primary's catalogs. That is the plan for schema changes, which has a loop of its own.
-//  4. Rebuild the node.
+//  4. Rebuild the node, unless that has not helped before.
 //
 // The package reads no clock and does no I/O.
 package ladder
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"healer/internal/primary/term"
 	"healer/planner"
 	"healer/topology"
 )
 
 // Code is the reason in the status if agents cannot rebuild a node, and that of the node's bar once they have begun.
-const Code = "cannot_follow"
+const Code = term.CannotFollow
 
 const (
 	// ReadersTurn is how long a node may stand still for its readers. It is the default of max_standby_streaming_delay.
@@ -36,8 +36,6 @@ const (
 	RebuildAfter = 20 * time.Second
 	// failureHolds is how long a failed copy is a reason to begin a rebuild. Later, its cause may be gone, which the next try shows.
 	failureHolds = 10 * time.Second
-	// forgetAfter is when a rebuild no longer adds to the pause before the next one.
-	forgetAfter = time.Hour
 )
 
 // Input is what a Ladder decides on.
@@ -67,6 +65,10 @@ type Decision struct {
 	Rebuild *planner.Readmission
 	// UnlessMoved calls that plan off if the node applies another transaction first.
 	UnlessMoved bool
+	// CallOff are the bars to remove, because their rebuild has ended before it changed the node.
+	CallOff []Bar
+	// Stuck says why a rebuild that has begun does not go on. It has no plan to run.
+	Stuck []planner.Case
 }
 
 // Ladder remembers what has been tried. An agent that has lost it begins at the first rung. The zero value is ready for use.
@@ -76,6 +78,7 @@ type Ladder struct {
 	// failure is why this agent could not apply the transactions.
 	failure    *topology.Fault
 	rebuilds   planner.Attempts
+	records    map[string]*record
 	rebuilding bool
 	// rebuilt is when the last rebuild succeeded.
 	rebuilt time.Time
@@ -93,8 +96,6 @@ type follower struct {
 	since time.Time
 	// failed is set if this agent could not apply the next transaction either.
 	failed bool
-	// unbuilt is why its last rebuild has failed.
-	unbuilt *topology.Fault
 }
 
 // Step decides. If it returns a rebuild, the caller must run that, and then call Rebuilt.
@@ -103,6 +104,10 @@ func (l *Ladder) Step(in Input) (d Decision) {
 	if in.Primary != l.primary {
 		l.primary = in.Primary
 		l.Copied() // a node that lacked rows may be the primary now
+	}
+	l.forgetRebuilds(in)
+	if bars := in.announced(); len(bars) > 0 && in.Acts && !l.rebuilding {
+		return Decision{CallOff: bars} // also without a primary, whose successor may need the node to confirm
 	}
 	if in.Primary == "" || !w.Orders.Policy.HealLinks || !w.Alive(in.Primary) {
 		return Decision{CopySchema: true}
@@ -116,15 +121,15 @@ func (l *Ladder) Step(in Input) (d Decision) {
 	lacks, stood, refusing := failed && lacksObject(l.failure), l.stood(in), l.refusing(w.Now)
 	switch {
 	case in.begun() != "":
-		d.Rebuild, _ = l.rebuild(in, in.begun())
+		d.Rebuild, d.Stuck = l.resume(in, in.begun())
 	case len(stopped) == 0 && !in.SchemaChanging && len(refusing) > 0:
-		d.Rebuild, _ = l.rebuildHindmost(in, refusing) // the status has the error of the plan
+		d.Rebuild, _ = l.rebuildHindmost(in, refusing, "schema") // the status has the error of the plan
 	case !failed:
 	case in.SchemaChanging, stood < RebuildAfter, lacks && stood < SchemaTurn:
 		d.Apply.Run = false
 	default:
 		var obstacle *planner.Refusal
-		d.Rebuild, obstacle = l.rebuildHindmost(in, subscribers(stopped))
+		d.Rebuild, obstacle = l.rebuildHindmost(in, subscribers(stopped), codeOf(l.failure))
 		d.UnlessMoved = true
 		d.Apply.Run = d.Apply.Run && !l.rebuilding
 		d.Apply.Refusal = l.explain(obstacle)
@@ -150,11 +155,8 @@ func (l *Ladder) stood(in Input) (longest time.Duration) {
 
 // lacksObject reports whether a transaction has failed for want of a table, a column or another object.
 func lacksObject(f *topology.Fault) bool {
-	var server interface{ SQLState() string }
-	if errors.As(f, &server) {
-		return strings.HasPrefix(server.SQLState(), "42") || server.SQLState() == "3F000"
-	}
-	return slices.Contains([]string{"table_missing", "column_missing", "no_usable_key"}, f.Code)
+	code := codeOf(f)
+	return strings.HasPrefix(code, "42") || slices.Contains([]string{"3F000", "table_missing", "column_missing", "no_usable_key"}, code)
 }
 
 // Applied takes the outcome of a Decision's Apply. failure is nil unless another try would fail in the same way.
@@ -197,25 +199,6 @@ func (l *Ladder) refusing(now time.Time) (nodes []string) {
 
 // Copied notes that no plan for schema changes is failing.
 func (l *Ladder) Copied() { l.uncopied = nil }
-
-// Rebuilt takes the outcome of a Decision's Rebuild. The pause before the next one grows after a success too, so that a cause which
-// keeps coming back does not keep the primary busy with copies.
-func (l *Ladder) Rebuilt(node string, failure *topology.Fault, now time.Time) {
-	if l.rebuilds == nil {
-		l.rebuilds = planner.Attempts{}
-	}
-	if now.Sub(l.rebuilds[node].Next) > forgetAfter {
-		l.rebuilds.Succeeded(node)
-	}
-	l.rebuilds.Failed(node, failure != nil && failure.Class == topology.Conflict, now)
-	l.follower(node).unbuilt = failure
-	l.rebuilding = false
-	if failure == nil {
-		l.rebuilt = now
-		l.failure = nil // it may have been this node's alone, so the others get a try of their own
-		l.Copied()
-	}
-}
 
 // needsPerson reports whether a failure is about Healer's own set-up, or about rows that only the node has. A rebuild would not help
 // with the one, and would destroy the other.
@@ -265,24 +248,40 @@ func subscribers(links topology.Flows) (nodes []string) {
 }
 
 // rebuildHindmost plans the rebuild of that one of the nodes which has least of the primary's transactions.
-func (l *Ladder) rebuildHindmost(in Input, nodes []string) (*planner.Readmission, *planner.Refusal) {
+func (l *Ladder) rebuildHindmost(in Input, nodes []string, cause string) (*planner.Readmission, *planner.Refusal) {
 	node := slices.MinFunc(nodes, func(a, b string) int { return cmp.Compare(in.progress(a), in.progress(b)) })
 	if why := in.indispensable(node); why != "" {
 		return nil, &planner.Refusal{Node: node, Why: why}
 	}
+	if !l.rebuilding {
+		l.record(node).cause = cause
+	}
 	return l.rebuild(in, node)
+}
+
+// resume goes on with a rebuild that has begun, once all other nodes are back.
+func (l *Ladder) resume(in Input, node string) (*planner.Readmission, []planner.Case) {
+	away := func(name string) bool { return name != node && !in.World.Alive(name) }
+	if slices.ContainsFunc(in.World.Observation.Names(), away) {
+		return nil, nil
+	}
+	rebuild, obstacle := l.rebuild(in, node)
+	if obstacle == nil {
+		return rebuild, nil
+	}
+	c := in.apply(topology.Flows{{Provider: in.Primary, Subscriber: node}})
+	c.Run = false
+	c.Refusal = &planner.Refusal{
+		Reason: Code, Node: node, Remedy: obstacle.Remedy,
+		Why: fmt.Sprintf("agents cannot finish the rebuild of %s: %s", node, obstacle.Why),
+	}
+	return nil, []planner.Case{*c}
 }
 
 // rebuild returns the plan if it is to run now, or else what is in its way, if an operator should know.
 func (l *Ladder) rebuild(in Input, node string) (*planner.Readmission, *planner.Refusal) {
 	w := in.World
 	if l.rebuilding || !in.Migrates || !w.Orders.Policy.Rebuild || !in.mayChange(node) {
-		return nil, nil
-	}
-	if !l.rebuilds.Due(node, w.Now) {
-		if f := l.follower(node).unbuilt; f != nil {
-			return nil, &planner.Refusal{Node: node, Why: fmt.Sprint(f.Err), Remedy: f.Hint}
-		}
 		return nil, nil
 	}
 	r := &planner.Readmission{Trigger: planner.Trigger{
@@ -292,6 +291,16 @@ func (l *Ladder) rebuild(in Input, node string) (*planner.Readmission, *planner.
 	r.Plan, r.Refusal = planner.Make(r.Trigger, w.Observation, w.Orders.For(node, w.Observation))
 	if r.Refusal != nil {
 		return nil, &planner.Refusal{Node: node, Why: r.Refusal.Why}
+	}
+	tried := l.record(node)
+	if refusal := tried.inVain(node); refusal != nil && !r.Plan.Resumed { // a plan that resumes empties nothing
+		return nil, refusal
+	}
+	if !l.rebuilds.Due(node, w.Now) {
+		if f := tried.failure; f != nil {
+			return nil, &planner.Refusal{Node: node, Why: fmt.Sprint(f.Err), Remedy: f.Hint}
+		}
+		return nil, nil
 	}
 	l.rebuilding = true
 	return r, nil

@@ -46,6 +46,12 @@ func summary(d ladder.Decision) string {
 	if d.Apply != nil && d.Apply.Refusal != nil && d.Apply.Refusal.Reason == ladder.Code {
 		out = append(out, d.Apply.Refusal.Why)
 	}
+	for _, b := range d.CallOff {
+		out = append(out, "unbar "+b.Node+" on "+b.On)
+	}
+	for _, c := range d.Stuck {
+		out = append(out, c.Refusal.Why)
+	}
 	if d.Rebuild != nil {
 		out = append(out, "rebuild "+d.Rebuild.Plan.Node+" from "+d.Rebuild.Plan.Source)
 	}
@@ -83,7 +89,14 @@ func TestRungs(t *testing.T) {
 		"a rebuild was interrupted": {
 			func(in *input) {
 				in.World.Observation.Nodes[0].Bars = []topology.Bar{{Node: "n3", Reason: ladder.Code}}
+				in.World.Observation.Nodes[2].Subscriptions[0].Enabled = false
 			}, "apply, rebuild n3 from n1", "apply",
+		},
+		"it had changed nothing yet": {
+			func(in *input) {
+				in.World.Observation.Nodes[1].Bars = []topology.Bar{{Node: "n3", Reason: ladder.Code}}
+				in.Primary = ""
+			}, "unbar n3 on n2", "unbar n3 on n2",
 		},
 	} {
 		var l ladder.Ladder
@@ -122,11 +135,11 @@ func TestOnlyALastingFailureOfTheSameTransactionLeadsToARebuild(t *testing.T) {
 	in.World.Now = in.World.Now.Add(ladder.RebuildAfter)
 	expect("rebuild n2 from n1")
 	expect("")
-	l.Rebuilt("n2", fault("no role"), in.World.Now)
+	l.Rebuilt("n2", ladder.Outcome{Failure: fault("no role")}, in.World.Now)
 	expect("apply, error XX000; agents cannot rebuild n2: error no role")
 	in.World.Now = in.World.Now.Add(10 * time.Second)
 	expect("rebuild n2 from n1")
-	l.Rebuilt("n2", nil, in.World.Now)
+	l.Rebuilt("n2", ladder.Outcome{}, in.World.Now)
 	in.World.Now = in.World.Now.Add(10 * time.Second)
 	expect("apply")
 	in.World.Now = in.World.Now.Add(time.Hour)
@@ -184,7 +197,7 @@ func TestACopyThatKeepsFailingLeadsToARebuild(t *testing.T) {
 		"the primary refuses": {failure: on("n1")},
 		"a grant is missing":  {failure: &topology.Fault{Code: "schema_rights", Node: "n2"}},
 		"a plan has worked":   {failure: differ, between: func(l *ladder.Ladder, _ *ladder.Input) { l.Copied() }},
-		"a node was rebuilt":  {failure: differ, between: func(l *ladder.Ladder, in *ladder.Input) { l.Rebuilt("n2", nil, in.World.Now) }},
+		"a node was rebuilt":  {failure: differ, between: func(l *ladder.Ladder, in *ladder.Input) { l.Rebuilt("n2", ladder.Outcome{}, in.World.Now) }},
 		"the primary moves":   {failure: differ, between: func(_ *ladder.Ladder, in *ladder.Input) { in.Primary = "n2" }},
 		"a node is down":      {failure: differ, between: func(_ *ladder.Ladder, in *ladder.Input) { in.World.Lives[2].State = planner.StateFailed }},
 	} {
@@ -235,5 +248,76 @@ func TestAFailureCountsWhileTheLinksStopAgainOneByOne(t *testing.T) {
 		if d := l.Step(in); d.Apply.Run || !d.CopySchema {
 			t.Errorf("with %v stopped: %q, CopySchema %v", flows, summary(d), d.CopySchema)
 		}
+	}
+}
+
+func TestRebuildsThatDoNotHelpEnd(t *testing.T) {
+	t.Parallel()
+	lasting := &topology.Fault{Class: topology.Permanent, Err: errors.New("refused")}
+	passing := &topology.Fault{Class: topology.Transient, Err: errors.New("n1 is down")}
+	const tries = 20
+	for name, c := range map[string]struct {
+		outcome ladder.Outcome
+		want    int
+		says    string
+	}{
+		"the link stops again":      {ladder.Outcome{Emptied: true, Copied: true}, 2, "2 rebuilds have not helped"},
+		"the copy cannot catch up":  {ladder.Outcome{Emptied: true, Copied: true, Failure: lasting}, 2, "ended with: refused"},
+		"the copy fails":            {ladder.Outcome{Emptied: true, Failure: lasting}, 5, "5 attempts to copy"},
+		"the copy is interrupted":   {ladder.Outcome{Emptied: true, Failure: passing}, tries, "rebuild n2"},
+		"the node is never emptied": {ladder.Outcome{Failure: lasting}, tries, "rebuild n2"},
+	} {
+		var l ladder.Ladder
+		in := stuck()
+		plan := l.Step(in).Apply.Plan
+		rebuilds, said := 0, ""
+		try := func() {
+			l.Applied(plan, fault("23514"))
+			in.World.Now = in.World.Now.Add(20 * time.Minute)
+			d := l.Step(in)
+			said = summary(d)
+			if d.Rebuild == nil {
+				return
+			}
+			rebuilds++
+			l.Rebuilt("n2", c.outcome, in.World.Now)
+			if nodes := in.World.Observation.Nodes; c.outcome.Emptied && c.outcome.Failure != nil {
+				nodes[0].Bars = []topology.Bar{{Node: "n2", Reason: ladder.Code}, {Node: "n2", Reason: topology.BarRebuild}}
+				nodes[1].Subscriptions[0].Enabled = false
+			}
+		}
+		for range tries {
+			try()
+		}
+		if rebuilds != c.want || !strings.Contains(said, c.says) {
+			t.Errorf("%s: %d rebuilds and %q, want %d and %q", name, rebuilds, said, c.want, c.says)
+		}
+		l.Retry()
+		try()
+		if rebuilds != c.want+1 {
+			t.Errorf("%s: after an operator's retry: %q", name, said)
+		}
+	}
+}
+
+func TestARebuildThatHasHelpedDoesNotCount(t *testing.T) {
+	t.Parallel()
+	var l ladder.Ladder
+	in := stuck()
+	stopped := in.World.Flows
+	for i, c := range []struct {
+		followed time.Duration
+		cause    string
+	}{{0, "23514"}, {0, "23514"}, {0, "22012"}, {2 * time.Hour, "23514"}} {
+		in.World.Flows = nil
+		in.World.Now = in.World.Now.Add(c.followed)
+		l.Step(in)
+		in.World.Flows = stopped
+		l.Applied(l.Step(in).Apply.Plan, fault(c.cause))
+		in.World.Now = in.World.Now.Add(10 * time.Minute)
+		if d := l.Step(in); d.Rebuild == nil {
+			t.Fatalf("rebuild %d: %q", i+1, summary(d))
+		}
+		l.Rebuilt("n2", ladder.Outcome{Emptied: true, Copied: true}, in.World.Now)
 	}
 }

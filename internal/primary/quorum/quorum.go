@@ -139,8 +139,23 @@ func wantedWithout(n topology.NodeState, obs topology.Observation, leftOut func(
 			names.List = append(names.List, name)
 		}
 	}
-	names.Needed = (peers + 1) / 2
+	names.Needed = confirmersAmong(peers)
 	return names
+}
+
+// confirmersAmong returns how many of a node's peers make a majority together with it.
+func confirmersAmong(peers int) int { return (peers + 1) / 2 }
+
+// Majority returns the quorum that commit: quorum gives a lost node, as a survivor knows the mesh. It depends on no
+// list, because a waiver empties those, and a node that is being rebuilt may have confirmed commits before it left them.
+func Majority(survivor topology.NodeState, lost string, obs topology.Observation) topology.Quorum {
+	members := []string{survivor.Name}
+	for _, l := range links(survivor, obs) {
+		if l.peer != lost {
+			members = append(members, l.peer)
+		}
+	}
+	return topology.Quorum{Needed: confirmersAmong(len(members)), Members: members}
 }
 
 // Unread returns the members that must still be read because they may be the only ones with an acknowledged commit of the lost

@@ -21,6 +21,8 @@ func Withheld(n topology.NodeState, peer string, obs topology.Observation) strin
 		return "the unreplicated transactions of the old primary " + peer + " have not been undone yet"
 	case term.WasBehind(obs, peer):
 		return peer + " was lagging when the primary changed"
+	case obs.Barred(peer, term.CannotFollow):
+		return peer + " is about to be rebuilt"
 	}
 	return ""
 }

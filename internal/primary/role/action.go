@@ -32,6 +32,8 @@ const (
 	TestDisk Kind = "test the tablespaces"
 	// EndSessions ends the sessions of clients on Node.
 	EndSessions Kind = "terminate the client sessions"
+	// EndBlockers ends the sessions on Node whose locks keep it from applying changes.
+	EndBlockers Kind = "terminate the sessions that block a takeover"
 	// ReadSessions returns the Sessions of the own server, with the writers that began Before that time on its clock.
 	ReadSessions Kind = "list the client sessions"
 	// EndMigrations ends the sessions on the own server whose schema change waits for confirmation.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"healer/internal/primary/election"
+	"healer/internal/primary/ladder"
 	"healer/internal/primary/quorum"
 	"healer/internal/primary/role"
 	"healer/internal/primary/term"
@@ -22,7 +23,7 @@ type disk struct {
 	read uint
 }
 
-// agent runs the real election and the real role. Its failure detector and its actions are models.
+// agent runs the real election, role and ladder. Its failure detector and its actions are models.
 type agent struct {
 	election *election.Election
 	role     *role.Role
@@ -30,6 +31,8 @@ type agent struct {
 	answer   role.Answer
 	running  []*action
 	receiver *store
+	ladder   ladder.Ladder
+	rebuild  *rebuild
 	// silentFor counts, for each server, the ticks since it last answered.
 	silentFor []int
 	// news is set if an input of the role has changed.
@@ -122,6 +125,7 @@ func (w *world) runAgent(n *node) {
 	if view := n.election.View(now); n.news || !view.Equal(n.in.View) || !now.Before(n.answer.Wake) {
 		w.stepRole(n, view)
 	}
+	w.climb(n)
 	n.election.Step(election.Senses{Fit: n.answer.Fit}, now)
 	if memory, unsaved := n.election.Unsaved(); unsaved {
 		n.disk.votes = memory
@@ -217,6 +221,8 @@ func (w *world) waits(n *node, a *action) bool {
 		return w.receive(n, a)
 	case role.RetireStores:
 		return w.retirementWaits(n, a)
+	case role.ApplyStored:
+		return n.reader
 	case role.AwaitApplied, role.AwaitSchema:
 	default:
 		return false
@@ -270,6 +276,8 @@ func (w *world) perform(n *node, a *action) bool {
 	case role.RetireStores:
 		sub := a.Links[0].Subscription
 		each(a.Links[0].Node, func(on *node) { on.from[w.node(sub.Provider).index].unmark(sub.Stores...) })
+	case role.EndBlockers:
+		each(a.Node, func(on *node) { on.reader = false })
 	case role.EndSessions:
 		each(a.Node, w.endSessions)
 	default:

@@ -29,6 +29,7 @@ func duties() []duty {
 		{"its server's commits wait for the nodes that may confirm them", (*step).keepStandbyNames},
 		{"it stores and confirms the primary's commits, while its node follows", (*step).keepReceiver},
 		{"its node gets what it has stored of a lost primary", (*step).applyStores},
+		{"no reader holds up a takeover", (*step).endBlockers},
 		{"if it is the primary, no node has a mark for a store that is no longer needed", (*step).retireStores},
 		{"it has no store without a mark", (*step).removeStores},
 		{"no commit waits with a lock that keeps it from being sent", (*step).freeSenders},
@@ -150,6 +151,24 @@ func (s *step) closeOtherServers() {
 		unattended := s.Policy.OneWriter && s.View.Stage == election.Serving && !slices.Contains(s.World.Agents, n.Name)
 		if deposed || unattended {
 			s.closed(n.Name, s.Now.Add(-slowLimit-checkEvery))
+		}
+	}
+}
+
+// endBlockers does what a hot standby does about its readers, but sooner, because clients have no primary meanwhile.
+// The elected node stands in for agents that are down.
+func (s *step) endBlockers() {
+	v := s.View
+	takingOver := v.Stage == election.Elected && v.Node != v.Served.Node
+	vacant := v.Stage != election.Serving && s.World.Fenced(v.Served.Node)
+	if !s.Policy.OneWriter || !takingOver && !vacant {
+		return
+	}
+	for _, node := range without(s.reachable(), v.Served.Node) {
+		unattended := s.tenure != nil && !slices.Contains(s.World.Agents, node)
+		if node == s.node || unattended {
+			t := s.task(EndBlockers, node)
+			s.start(t, latest(s.servedAt, t.ended).Add(checkEvery), Action{Node: node, Limit: slowLimit})
 		}
 	}
 }

@@ -44,6 +44,11 @@ var faults = []fault{
 	{"shuts down smartly", false, func(w *world, n *node) { n.refusingSince = w.now }},
 	{"sends nothing to a peer", false, func(w *world, n *node) { w.anyNode().from[n.index].starved = true }},
 	{"has all its apply workers held back", false, (*world).holdWorkers},
+	{"sends nothing to a peer or its agent", false, func(w *world, n *node) { w.anyNode().stallLine(n) }},
+	{"has a follower that needs a rebuild", false, func(w *world, _ *node) {
+		w.cannotFollow(w.anyNode())
+		w.within(3*second, w.barred)
+	}},
 	{"has a full disk under its agent", false, func(_ *world, n *node) { n.diskFull = true }},
 	{"loses its data directory", false, func(w *world, n *node) { w.forget(n) }},
 	{"is lost, and all agents lose their data directories", true, func(w *world, n *node) {
@@ -107,17 +112,54 @@ func randomWorld(seed uint64, removed string) *world {
 	if w.chance(4) {
 		w.orders.Paused = []string{[]string{"", "n3"}[w.rand.IntN(2)]}
 	}
+	w.rejoinTicks = w.rand.IntN(3) * 2 * second
+	w.compareTicks = w.rand.IntN(3) * 8 * second
 	return w
 }
 
+// crashInTurn loses one primary after the other, and starts each again a little before or after it loses the next.
+func (w *world) crashInTurn() {
+	w.promised = w.promised && w.policy.Quorum
+	for range 2 + w.rand.IntN(3) {
+		w.writes(w.rand.IntN(10 * second))
+		w.mend()
+		w.pass(w.rand.IntN(3 * second))
+		n := w.holder()
+		if n == nil || w.chance(4) {
+			n = w.anyNode()
+		}
+		w.trace(n, "* is lost", "")
+		n.lose()
+	}
+}
+
+// provable reports whether the running nodes can show that they have every acknowledged commit: a majority of all
+// nodes is up, has lost no store, and needs no copy of another node.
+func (w *world) provable() bool {
+	whole := 0
+	for _, n := range w.nodes {
+		incomplete := n.lostStore() || w.lacksCopied(n) || w.observe(n).Rebuilding(n.name)
+		if n.up && !incomplete {
+			whole++
+		}
+	}
+	return w.policy.Quorum && w.promised && 2*whole > len(w.nodes)
+}
+
 // suffer makes faults that overlap, and then ends them on a majority of the hosts. Clients must write again, by themselves or after
-// an operator has done what the status says. If all hosts are back and agents may heal, no operator is allowed.
+// an operator has done what the status says. If agents may heal, no operator is allowed once all hosts are back, or
+// if those that are can prove that they have every acknowledged commit.
 func (w *world) suffer() error {
 	if !w.writes(20 * second) {
 		w.fail("the cluster does not start")
 	}
 	w.rough = true
-	for range 2 + w.rand.IntN(5) {
+	harms := 2 + w.rand.IntN(5)
+	if w.chance(3) {
+		w.crashInTurn()
+		harms = w.rand.IntN(2)
+	}
+	for range harms {
 		w.harm()
 		w.pass(w.rand.IntN([]int{second / 2, 2 * second, 4 * second}[w.rand.IntN(3)]))
 	}
@@ -132,12 +174,13 @@ func (w *world) suffer() error {
 	w.trace(w.nodes[0], "* the faults end", "")
 	w.mend(down...)
 	w.rough = false
-	handsOff := len(down) == 0 && w.orders.Policy.Mode == planner.ModeAuto && !slices.Contains(w.orders.Paused, "")
 	for remedies := 0; w.violation == nil && !w.writes(20*second); remedies++ {
 		status := w.nodes[slices.IndexFunc(w.nodes, (*node).awake)].answer
 		if n := w.holder(); n != nil && strings.Contains(n.answer.NotWritable, "its commits need confirmation") { // the finding no_quorum
 			status.Why, status.Remedy = n.answer.NotWritable, role.HealingHeldUp(w.orders)
 		}
+		mayHeal := w.orders.Policy.Mode == planner.ModeAuto && !slices.Contains(w.orders.Paused, "")
+		handsOff := mayHeal && (len(down) == 0 || w.provable())
 		if handsOff || remedies == 3 || !w.applyRemedy(status.Remedy) {
 			w.fail("clients cannot write: %s; %s", status.Why, status.Remedy)
 		}

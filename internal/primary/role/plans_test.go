@@ -17,22 +17,38 @@ type healer struct {
 	marks topology.Observation
 }
 
+// acting returns the node whose agent runs the plans; nil if there is none.
+func (w *world) acting() *node {
+	for _, n := range w.nodes {
+		if n.awake() && w.hasMajority(n) {
+			return n
+		}
+	}
+	return nil
+}
+
+// takesLonger reports whether a plan that takes about that many ticks in a rough world is still running.
+func (w *world) takesLonger(ticks int) bool { return w.rough && ticks > 0 && !w.chance(ticks/2) }
+
 func (w *world) heal() {
-	acting := slices.IndexFunc(w.nodes, func(n *node) bool { return n.awake() && w.hasMajority(n) })
-	if acting < 0 || w.orders.Policy.Mode != planner.ModeAuto || !w.chance(2) {
+	acting := w.acting()
+	if acting == nil || w.orders.Policy.Mode != planner.ModeAuto || !w.chance(2) {
 		return
 	}
-	h := healer{world: w, agent: w.nodes[acting], marks: topology.Observation{Nodes: make([]topology.NodeState, 1)}}
+	h := healer{world: w, agent: acting, marks: topology.Observation{Nodes: make([]topology.NodeState, 1)}}
 	for _, n := range w.nodes {
 		switch {
 		case h.agent.reaches(n):
 			h.up = append(h.up, n)
 			h.marks.Nodes[0].Owed = append(h.marks.Nodes[0].Owed, n.marks...)
+			h.marks.Nodes[0].Bars = append(h.marks.Nodes[0].Bars, n.bars...)
 		case w.stateOf(n, h.agent) != planner.StateFailed:
 			return
 		}
 	}
-	if 2*len(h.up) < len(w.nodes) || slices.ContainsFunc(w.nodes, h.awaitsStores) {
+	answering := len(h.up)
+	h.up = slices.DeleteFunc(h.up, func(n *node) bool { return h.marks.Rebuilding(n.name) })
+	if 2*answering < len(w.nodes) || slices.ContainsFunc(w.nodes, h.awaitsStores) {
 		return
 	}
 	if slices.Contains(w.orders.Paused, "") {
@@ -89,6 +105,12 @@ func (h healer) replayGap(origin *node) (acted bool) {
 	lsn, source := h.watermark(origin)
 	for _, n := range h.up {
 		for sub := &n.from[origin.index]; sub.fenced && source.from[origin.index].fenced && sub.progress < lsn; sub.progress++ {
+			if sub.progress < source.from[origin.index].copied { // the source has no recovery slot for it
+				break
+			}
+			if !n.applies() {
+				return true // no other plan runs before this one has ended
+			}
 			if c := origin.log[sub.progress]; c.appliedOn&(1<<source.index) != 0 {
 				n.apply(c)
 			}
@@ -99,26 +121,42 @@ func (h healer) replayGap(origin *node) (acted bool) {
 	return acted
 }
 
-// source returns the node whose rows count; nil if all were deposed.
+// source returns the node whose rows count; nil if there is none.
 func (h healer) source() *node {
-	for _, unfit := range []func(topology.Observation, string) bool{term.Unverified, term.WasDeposed} {
-		for _, n := range h.up {
-			if !unfit(h.marks, n.name) && !h.fenced(n) {
-				return n
-			}
+	var unfenced []string
+	for _, n := range h.up {
+		if !h.fenced(n) {
+			unfenced = append(unfenced, n.name)
 		}
+	}
+	if name := term.Source(h.marks, unfenced, "", h.policy.OneWriter); name != "" {
+		return h.node(name)
 	}
 	return nil
 }
 
-// restore gives a node the source's rows, once both have applied what the nodes in the mesh have written.
-func (h healer) restore(n *node) bool {
-	source := h.source()
+// caughtUp reports whether the nodes have applied what the nodes in the mesh have written.
+func (h healer) caughtUp(nodes ...*node) bool {
 	for _, from := range h.up {
-		for _, to := range []*node{n, source} {
-			if to == nil || to != from && !h.fenced(from) && to.from[from.index].progress < len(from.log) {
+		for _, to := range nodes {
+			if to != from && !h.fenced(from) && to.from[from.index].progress < len(from.log) {
 				return false
 			}
+		}
+	}
+	return true
+}
+
+// restore gives a node the source's rows, once both have caught up, and the source has all that the node has.
+func (h healer) restore(n *node) bool {
+	source := h.source()
+	if source == nil || !h.caughtUp(n, source) {
+		return false
+	}
+	for _, origin := range h.nodes {
+		counts := origin != n && origin != source && !h.undecided(origin)
+		if counts && n.from[origin.index].progress > source.from[origin.index].progress {
+			return false
 		}
 	}
 	h.trace(n, "gets the rows of", source.name)
@@ -126,11 +164,24 @@ func (h healer) restore(n *node) bool {
 	return true
 }
 
+func (h healer) mayReturn(n *node) bool {
+	_, barred := h.marks.Nodes[0].BarOf(n.name)
+	return h.agent.reaches(n) && !barred
+}
+
+// undecided reports whether a node was deposed after the last decision about its tail.
+func (h healer) undecided(n *node) bool {
+	return slices.ContainsFunc(h.marks.Nodes[0].OwedTo(n.name), func(o topology.Owed) bool {
+		d, deposed := term.ParseDeposed(o)
+		return deposed && n.decided <= int(d.End)
+	})
+}
+
 func (h healer) rejoin(n *node) bool {
-	if !h.agent.reaches(n) || !h.fenced(n) {
+	if !h.mayReturn(n) || !h.fenced(n) || h.takesLonger(h.rejoinTicks) {
 		return false
 	}
-	if term.WasDeposed(h.marks, n.name) {
+	if h.undecided(n) {
 		if h.policy.OneWriter && n.reload(!n.readOnly, func() { n.readOnly = true }) != nil || !h.restore(n) {
 			return false
 		}
@@ -139,17 +190,27 @@ func (h healer) rejoin(n *node) bool {
 		for i := lsn; i < len(n.log); i++ {
 			n.log[i] = &commit{} // the tail is skipped
 		}
+		n.log = append(n.log, &commit{})
+		n.decided = len(n.log)
 	}
 	h.trace(n, "rejoins", "")
 	for _, reader := range h.up {
-		reader.from[n.index].fenced = false
+		sub := &reader.from[n.index]
+		for ; sub.fenced && sub.progress < n.decided; sub.progress++ {
+			reader.apply(n.log[sub.progress])
+		}
+		sub.fenced = false
 	}
 	return true
 }
 
 // compare repairs the other nodes too, because all take part in the comparison.
 func (h healer) compare(n *node) bool {
-	if !h.agent.reaches(n) || h.fenced(n) || !term.Unverified(h.marks, n.name) || !h.restore(n) {
+	if !h.mayReturn(n) || h.fenced(n) || !term.Unverified(h.marks, n.name) {
+		return false
+	}
+	partner := func(other *node) bool { return other != n && !h.fenced(other) }
+	if !slices.ContainsFunc(h.up, partner) || h.takesLonger(h.compareTicks) || !h.restore(n) {
 		return false
 	}
 	for _, other := range h.up {

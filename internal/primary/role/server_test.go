@@ -32,8 +32,11 @@ type subscription struct {
 	// progress is how much of the provider's log it has applied, and confirmed how much of that the provider knows.
 	progress, confirmed int
 	fenced, held        bool
-	// starved keeps it from receiving anything.
-	starved bool
+	// disabled is set by a rebuild of its node, and copied is how much of the log has come with the rebuild's snapshot.
+	disabled bool
+	copied   int
+	// starved keeps it from receiving anything, and unreceived does the same to its agent's receiver.
+	starved, unreceived bool
 	// stores are the marks of its agent's stores. fencedAt is when it last was not fenced.
 	stores   []string
 	fencedAt int
@@ -52,6 +55,11 @@ type server struct {
 	schema int
 	marks  []topology.Owed
 	terms  []term.Record
+	// decided is where its latest tail ends.
+	decided int
+	bars    []topology.Bar
+	// It applies nothing while it refuses the next commit, or while a reader holds a lock.
+	refuses, reader bool
 
 	readOnly bool
 	names    quorum.Names
@@ -96,8 +104,12 @@ func (n *node) apply(c *commit) {
 
 func (n *node) streams(from *node) bool {
 	sub := n.from[from.index]
-	return n != from && n.up && n.reaches(from) && !sub.fenced && !sub.held && !sub.starved
+	return n != from && n.up && n.reaches(from) && sub.enabled() && !sub.starved
 }
+
+func (s *subscription) enabled() bool { return !s.fenced && !s.held && !s.disabled }
+
+func (n *node) applies() bool { return !n.refuses && !n.reader }
 
 func (w *world) replicate() {
 	for _, to := range w.nodes {
@@ -106,7 +118,7 @@ func (w *world) replicate() {
 			if !sub.fenced {
 				sub.fencedAt = w.now
 			}
-			if !to.streams(from) || w.chance(3) {
+			if !to.streams(from) || !to.applies() || w.chance(3) {
 				continue
 			}
 			for ; sub.progress < len(from.log); sub.progress++ {
@@ -184,6 +196,7 @@ func (w *world) read(host, n *node) topology.NodeState {
 	}
 	state := topology.NodeState{
 		Name: n.name, Reachable: true, Identity: n.identity(), Flushed: topology.LSN(len(n.log)), StandbyNames: n.setting, Owed: slices.Clone(n.marks),
+		Bars:          slices.Clone(n.bars),
 		Receivers:     map[string]uint32{},
 		Subscriptions: make([]topology.Subscription, 0, len(w.nodes)-1), Slots: make([]topology.Slot, 0, len(w.nodes)-1),
 	}
@@ -195,7 +208,7 @@ func (w *world) read(host, n *node) topology.NodeState {
 			continue
 		}
 		from := n.from[peer.index]
-		sub := topology.Subscription{Name: n.name, Provider: peer.name, Enabled: !from.fenced && !from.held, Progress: topology.LSN(from.progress)}
+		sub := topology.Subscription{Name: n.name, Provider: peer.name, Enabled: from.enabled(), Progress: topology.LSN(from.progress)}
 		sub.Stores = slices.Clone(from.stores)
 		if w.applying(n, peer) {
 			sub.Worker = topology.WorkerBusy

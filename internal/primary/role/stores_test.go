@@ -41,7 +41,7 @@ func (w *world) receive(n *node, a *action) bool {
 	if s == nil || !n.up || n.diskFull || w.chance(5) && (sub.fenced || !slices.Contains(sub.stores, s.Name(""))) {
 		return false
 	}
-	if n.reaches(from) && !w.chance(4) {
+	if n.reaches(from) && !sub.unreceived && !w.chance(4) {
 		s.commits = append(s.commits, from.log[len(s.commits):]...)
 	}
 	return true
@@ -65,8 +65,8 @@ func (w *world) applyStored(n *node, a *action) {
 	sub := &n.from[w.node(a.Links[0].Subscription.Provider).index]
 	for _, mark := range sub.stores {
 		s := n.disk.stores[mark]
-		if s == nil || !sub.fenced {
-			a.result.Err = topology.Faultf(topology.Permanent, "store_failed", "the store is lost")
+		if s == nil || !sub.fenced || n.refuses {
+			a.result.Err = topology.Faultf(topology.Permanent, "store_failed", "the store is lost, or the node refuses it")
 			continue
 		}
 		w.trace(n, "applies its store of", s.Provider)
@@ -128,6 +128,21 @@ func (w *world) onlyStored(n1 *node) {
 	w.expect("commits wait for no apply worker", w.writes(5*second))
 }
 
+func readerBlocks(w *world, n1, _, n3 *node) {
+	n3.reader = true
+	w.pass(3 * second)
+	w.expect("the reader is left alone", n3.reader)
+	n1.lose()
+	w.movesFrom(n1)
+}
+
+// lostStore reports whether the server has a mark for a store that its agent lacks.
+func (n *node) lostStore() bool {
+	return slices.ContainsFunc(n.from, func(sub subscription) bool {
+		return slices.ContainsFunc(sub.stores, func(mark string) bool { return n.disk.stores[mark] == nil })
+	})
+}
+
 var storeScripts = []script{
 	{"commits that no node has applied survive the primary", storing, func(w *world, n1, n2, n3 *node) {
 		w.onlyStored(n1)
@@ -135,6 +150,8 @@ var storeScripts = []script{
 		w.movesFrom(n1)
 		w.expect("only the new store is left", w.within(7*second, func() bool { return len(n2.disk.stores)+len(n3.disk.stores) == 1 }))
 	}},
+	{"a backup on one follower keeps no successor away", storing, readerBlocks},
+	{"nor does it without stores", strict, readerBlocks},
 	{"a lost store is not taken for an empty one", storing, func(w *world, n1, n2, n3 *node) {
 		n3.diskFull = true
 		w.onlyStored(n1)

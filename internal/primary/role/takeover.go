@@ -147,7 +147,11 @@ func (s *step) unreadConfirmers(lost []string) string {
 		obs = quorum.AllWidened(obs)
 	}
 	for _, old := range lost {
-		if why := quorum.Awaited(s.World.Memory[old].Quorum, old, obs); why != "" {
+		why := quorum.Awaited(s.World.Memory[old].Quorum, old, obs)
+		if why == "" && s.Policy.Quorum && s.own.Reachable && old != s.node {
+			why = quorum.Awaited(quorum.Majority(s.own, old, obs), old, obs)
+		}
+		if why != "" {
 			return why
 		}
 	}

@@ -45,6 +45,8 @@ type world struct {
 	rough   bool
 	// Actions of the kind slow take three seconds.
 	slow role.Kind
+	// While the world is rough, a rejoin and a comparison take about that many ticks.
+	rejoinTicks, compareTicks int
 
 	// primary is the node that answers /primary with 200. balanced is where the load balancer sends clients, which it has last
 	// seen as the primary at balancedAt.
@@ -87,6 +89,8 @@ func setups() (all []setup) {
 func newWorld(seed uint64, s setup, removed string) *world {
 	w := &world{rand: rand.New(rand.NewPCG(seed, 2)), removed: removed, acknowledged: &commit{}}
 	w.orders.Policy.Mode = s.mode
+	w.orders.Policy.HealLinks = true
+	w.orders.Policy.Rebuild = s.oneWriter && s.quorum
 	w.policy = role.Policy{
 		OneWriter: s.oneWriter, Quorum: s.quorum, Receivers: s.receivers, EndsSessions: s.oneWriter || s.mode == planner.ModeAuto, Preferred: w.chance(2),
 		Members: s.nodes, Lease: lease, Drain: 5 * time.Second, TakeoverSchemaWait: time.Minute, HandoverSchemaWait: 8 * time.Second,
@@ -206,8 +210,10 @@ func (w *world) mend(except ...*node) {
 
 func (w *world) mendHost(n *node) {
 	n.stalled, n.side, n.typo, n.refusingSince, n.diskFull = false, 0, false, 0, false
+	n.refuses = false
 	for i := range n.from {
 		n.from[i].starved = false
+		n.from[i].unreceived = false
 	}
 	w.startServer(n)
 	w.startAgent(n)

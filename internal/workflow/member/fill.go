@@ -64,7 +64,7 @@ func (r *filling) Handlers() map[planner.StepKind]executor.Handler {
 		planner.StepBar:       plain(r.barFilled),
 		planner.StepCheck:     plain(func(ctx context.Context) error { return inOrder(ctx, r.replan, r.foundEmpty, r.inspect) }),
 		planner.StepUnfence:   onSurvivor(r.unpaused, r.unpause),
-		planner.StepStop:      plain(func(ctx context.Context) error { return inOrder(ctx, r.abandonTakeovers, r.stop) }),
+		planner.StepStop:      plain(r.stopConfirming),
 		planner.StepClear:     plain(r.clear),
 		planner.StepSchema:    plain(r.schema),
 		planner.StepSlots:     plain(r.makeSlots),
@@ -150,6 +150,7 @@ func (r *filling) dropSlots(ctx context.Context) error {
 }
 
 func (r *filling) emptyTables(ctx context.Context) error {
+	r.result.Emptied = true
 	there, _, err := r.present(ctx)
 	if err != nil || len(there) == 0 {
 		return err
@@ -185,6 +186,7 @@ func (r *filling) copy(ctx context.Context) (executor.Result, error) {
 		dropSlot := func(ctx context.Context) error { return r.Engine.DropMeshSlot(ctx, r.source, r.to[r.source].Slot) }
 		err = inOrder(ctx, dropSlot, r.emptyTables, r.loadIndexes, r.fill)
 	}
+	r.result.Copied = err == nil
 	return executor.Result{Figures: map[string]int64{"rows_copied": r.result.RowsCopied, "pause_ms": r.result.PauseMS}}, err
 }
 
@@ -243,8 +245,7 @@ func (r *filling) subscribeAll(ctx context.Context, progress map[string]topology
 		progress[r.source] = snapshot
 	}
 	var ids []uint32
-	others := slices.DeleteFunc(slices.Clone(r.peers), func(p string) bool { return p == r.source })
-	for _, p := range append([]string{r.source}, others...) { // the others may take their tables from the first
+	for _, p := range r.sourceFirst() { // the others may take their tables from the first
 		old, _ := r.target().From(p)
 		id, err := r.subscribe(ctx, engine.Pair{From: p, To: r.node}, r.to[p], progress[p], old.ID)
 		if err != nil {
@@ -252,12 +253,29 @@ func (r *filling) subscribeAll(ctx context.Context, progress map[string]topology
 		}
 		ids = append(ids, id)
 	}
+	if ahead {
+		if err := r.dropRecoverySlots(ctx); err != nil {
+			return err
+		}
+	}
 	for _, id := range ids {
 		if err := r.Engine.Enable(ctx, r.node, id); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// dropRecoverySlots is for a node whose copy has transactions that other nodes lack. Those are not in its WAL, so a
+// recovery through its slots would skip them. Its agent makes new slots, which count once the others have caught up.
+func (r *filling) dropRecoverySlots(ctx context.Context) error {
+	slots, err := r.Engine.Slots(ctx, r.node)
+	for _, s := range slots {
+		if s.Kind == topology.SlotRecovery || s.Kind == topology.SlotSeed {
+			err = errors.Join(err, r.Engine.DropSlot(ctx, r.node, s.Name))
+		}
+	}
+	return err
 }
 
 // movedTries is how many times a snapshot is retried because the source applied changes while it was taken. Agents can cause

@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"healer/internal/data/server/access"
@@ -15,12 +16,19 @@ func (r *run) bar(ctx context.Context, reason string) error {
 	if err := inOrder(ctx, r.closeToClients, r.endDeposedWriters); err != nil {
 		return err
 	}
-	for _, p := range r.peers {
+	for _, p := range slices.Backward(r.sourceFirst()) {
 		if err := r.Engine.Bar(ctx, p, r.node, reason, r.target().Identity); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// sourceFirst returns the peers. The source gets a bar last and loses it first, so that a primary which is lost in
+// between does not come back with one that its successor has never seen.
+func (r *run) sourceFirst() []string {
+	at := max(slices.Index(r.peers, r.source), 0)
+	return slices.Concat(r.peers[at:], r.peers[:at])
 }
 
 // endDeposedWriters ends the transactions that have written on a deposed primary. Their commits do not count, but those that wait
@@ -100,7 +108,7 @@ func (r *run) release(ctx context.Context) error {
 	if err := r.openToClients(ctx); err != nil {
 		return err
 	}
-	for _, p := range r.peers {
+	for _, p := range r.sourceFirst() {
 		if err := r.Engine.Unbar(ctx, p, r.node); err != nil {
 			return err
 		}

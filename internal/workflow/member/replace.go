@@ -51,14 +51,7 @@ func newReplacing(f *filling) *replacing {
 func (r *replacing) Handlers() map[planner.StepKind]executor.Handler {
 	all := r.filling.Handlers()
 	all[planner.StepCheck] = plain(func(ctx context.Context) error { return inOrder(ctx, r.replan, r.check) })
-	stop := all[planner.StepStop]
-	all[planner.StepStop] = step.Checked(stop.Check, func(ctx context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
-		// Without this mark, no agent would go on after a crash: the subscriptions would seem to be disabled by an operator.
-		if err := r.bar(ctx, ladder.Code); err != nil {
-			return executor.Result{}, err
-		}
-		return stop.Apply(ctx, p, s)
-	})
+	all[planner.StepStop] = plain(r.stopConfirming)
 	all[planner.StepClear] = plain(r.dropSlots)
 	all[planner.StepSchema] = plain(r.takeSchema)
 	for kind, h := range all {

@@ -73,6 +73,8 @@ type Report struct {
 	Statements []Statement
 	// The remaining fields describe a rebuild. PauseMS is how long the source applied no changes from its peers.
 	RowsCopied, RowsCompared, PauseMS int64
+	// Emptied is set once this run has removed the node's rows, and Copied once it has brought all of the source's.
+	Emptied, Copied bool
 }
 
 // Workflow is a run of one of these plans. Its steps follow one another.

@@ -5,13 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
-	"time"
 
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/carry/replay"
 	"healer/internal/data/carry/store"
-	"healer/internal/data/server/access"
 	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
 	"healer/internal/primary/term"
@@ -19,42 +16,18 @@ import (
 	"healer/topology"
 )
 
-// readersTurn is how long the node's readers may hold up a takeover with their locks.
-const readersTurn = time.Second
-
-// Applied is what Apply has done.
-type Applied struct {
-	Transactions int64
-	// Ended are the process ids of the sessions that were in the way.
-	Ended []int
-}
-
 // Apply gives the node what the stores of a fenced subscription have beyond its progress, and removes their marks. Receive must
 // have returned. Until Apply does, the subscription counts as busy.
-func (s *Stores) Apply(ctx context.Context, sub topology.Subscription, target apply.Target) (done Applied, err error) {
+func (s *Stores) Apply(ctx context.Context, sub topology.Subscription, target apply.Target) (transactions int64, _ error) {
 	presence, err := s.own().Session(ctx)
 	if err != nil {
-		return done, err
+		return 0, err
 	}
 	defer postgres.Hangup(presence)
 	if _, err := db.Query(ctx, presence, "SELECT pg_catalog.set_config('application_name', $1, false)", fmt.Append(nil, term.ApplyingSession, sub.ID)); err != nil {
-		return done, postgres.Wrap(s.Node, err)
+		return 0, postgres.Wrap(s.Node, err)
 	}
-	ctx, stop := context.WithCancel(ctx)
-	var unblocking sync.WaitGroup
-	unblocking.Go(func() { done.Ended = s.endBlockers(ctx) })
-	done.Transactions, err = s.applyAll(ctx, sub, target)
-	stop()
-	unblocking.Wait()
-	return done, err
-}
-
-func (s *Stores) endBlockers(ctx context.Context) (all []int) {
-	for postgres.Pause(ctx, readersTurn) == nil {
-		pids, _ := access.EndBlockers(ctx, s.own()) // after an error, the next turn tries again
-		all = append(all, pids...)
-	}
-	return all
+	return s.applyAll(ctx, sub, target)
 }
 
 // applyAll may take the stores in any order, because each begins at or before the node's progress.

@@ -46,9 +46,12 @@ const overrideSQL = `(SELECT split_part(line, '=', 2)::boolean FROM pg_db_role_s
 	WHERE setrole = 0 AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) AND starts_with(line, '` + setting + `=')
 	ORDER BY setdatabase DESC LIMIT 1)`
 
-// installedSQL is an expression for glance.Installed. A schema that is not a superuser's may be a trap.
-const installedSQL = `EXISTS (SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace JOIN pg_roles r ON r.oid = nspowner
-	WHERE proname = 'login_state' AND nspname = 'healer_ddl' AND rolsuper AND has_function_privilege(p.oid, 'EXECUTE'))`
+// callableSQL selects the functions of healer_ddl that Healer may call. A schema that is not a superuser's may be a trap.
+const callableSQL = `SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace JOIN pg_roles r ON r.oid = nspowner
+	WHERE nspname = 'healer_ddl' AND rolsuper AND has_function_privilege(p.oid, 'EXECUTE')`
+
+// installedSQL is an expression for glance.Installed.
+const installedSQL = `EXISTS (` + callableSQL + ` AND proname = 'login_state')`
 
 const glanceSQL = `SELECT jsonb_build_object('pid', pg_backend_pid(), 'started', pg_postmaster_start_time(), 'loaded', pg_conf_load_time(),
 	'marked', EXISTS (SELECT FROM pg_replication_origin WHERE roname = $1), 'closed', EXISTS (SELECT FROM pg_replication_origin WHERE roname = $2),

@@ -26,7 +26,7 @@ GRANT EXECUTE ON FUNCTION healer_ddl.receiving, healer_ddl.announce_columns, hea
 EXECUTE format('GRANT EXECUTE ON FUNCTION healer_ddl.state, healer_ddl.exempt_workers, healer_ddl.restart_workers, healer_ddl.publish, healer_ddl.subscribe,
 	healer_ddl.configure, healer_ddl.skip, healer_ddl.tidy, healer_ddl.fit_workers, healer_ddl.record_event_triggers, healer_ddl.uninstall,
 	healer_ddl.skip_oids, healer_ddl.login_state, healer_ddl.fit_login_trigger, healer_ddl.renew_permit, healer_ddl.revoke_permit, healer_ddl.end_shut_out,
-	healer_ddl.pin_triggers, healer_ddl.receive_tables TO %I', agent);
+	healer_ddl.end_readers, healer_ddl.pin_triggers, healer_ddl.receive_tables TO %I', agent);
 
 -- Triggers fire in the order of their names. These come before the application's, whose own commands may build on the recorded one.
 -- They fire ALWAYS, because migrations set session_replication_role to get past foreign keys.
