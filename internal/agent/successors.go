@@ -179,12 +179,12 @@ func (s *successors) passOIDs(ctx context.Context, obs topology.Observation) ([]
 
 func (s *successors) oidsBehind(ctx context.Context) []string {
 	peers := s.reachablePeers()
-	next, err := sequences.NextOID(ctx, s.servers[s.node])
+	highest, err := sequences.HighestOID(ctx, s.servers[s.node])
 	return slices.DeleteFunc(peers, func(peer string) bool {
 		if err != nil {
 			return false
 		}
-		ahead, _ := sequences.PassOIDs(ctx, s.servers[peer], next) // the finding has the remedy
+		ahead, _ := sequences.PassOIDs(ctx, s.servers[peer], highest) // the finding has the remedy
 		return ahead
 	})
 }

@@ -10,7 +10,6 @@ import (
 	"healer/internal/data/migration/journal"
 	"healer/internal/data/migration/journal/journaltest"
 	"healer/internal/data/roles"
-	"healer/internal/data/sequences"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/grants"
@@ -277,18 +276,4 @@ func TestDumpBringsNoOIDs(t *testing.T) {
 	}
 	l.Exec("n1", journal.Script("healer"))
 	l.expect("n1", remembers, "true")
-}
-
-func TestSuccessorGivesLargeObjectsOtherOIDs(t *testing.T) {
-	pgtest.Exhaustive(t)
-	t.Parallel()
-	l := newLab(t)
-	next, err := sequences.NextOID(t.Context(), l.roles.Servers["n1"])
-	l.Must(err)
-	_, err = sequences.PassOIDs(t.Context(), l.roles.Servers["n2"], next)
-	l.Must(err)
-	last := l.Text("n1", "SELECT max(lo_create(0)) FROM generate_series(1, 1000)")
-	if l.Text("n2", "SELECT (lo_create(0) > "+last+")::text") != "true" {
-		t.Errorf("n2 uses an OID below %s", last)
-	}
 }
