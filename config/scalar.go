@@ -86,6 +86,9 @@ func oneOf[T ~string](dst *T, choices ...choice) func(value) {
 		if !ok {
 			return
 		}
+		if strings.EqualFold(s, "off") { // it reads as a boolean
+			s = "off"
+		}
 		for _, c := range choices {
 			if c.word != s {
 				continue
@@ -254,14 +257,18 @@ func orList(words []string) string {
 	return strings.Join(words, "")
 }
 
-// yesNo reads a boolean.
+// yesNo reads a boolean in any letter case. It takes the words of YAML 1.1 too, which are also PostgreSQL's.
 func yesNo(dst *bool) func(value) {
 	return func(v value) {
 		s, ok := v.word()
-		switch {
-		case !ok:
-		case s == "true", s == "false":
-			*dst = s == "true"
+		if !ok {
+			return
+		}
+		switch strings.ToLower(s) {
+		case "true", "yes", "on":
+			*dst = true
+		case "false", "no", "off":
+			*dst = false
 		default:
 			v.bad(show(s)+" is neither true nor false", "write true or false")
 		}
