@@ -31,7 +31,8 @@ It connects only to DSN, which must name a superuser. It refuses a server that a
 subscriber is connected to. If it is killed, run it again.
 
 Start the copy with max_logical_replication_workers = 0. Otherwise its subscriptions can
-take the real node's changes before you have detached it.`),
+take the real node's changes before you have detached it. Without that setting, a server
+that has logical slots is refused too, because it may be a node that its peers have fenced.`),
 		Example: "  healer detach --dsn \"host=spare dbname=app user=postgres\" --dry-run",
 		Args:    cli.NoArgs,
 	}
@@ -49,9 +50,12 @@ func (o options) run(cmd *cobra.Command) error {
 	if o.dsn == "" {
 		return cli.Usage(cmd, errors.New(`--dsn is missing: name the copy, as in "host=spare dbname=app user=postgres"`))
 	}
+	if _, err := postgres.CheckDSN(o.dsn); err != nil {
+		return cli.Usage(cmd, fmt.Errorf("--dsn: %w", err))
+	}
 	s, err := postgres.Open("copy", o.dsn)
 	if err != nil {
-		return cli.Usage(cmd, fmt.Errorf("--dsn: %w", errors.Unwrap(err))) // the copy is not a node
+		return cli.Usage(cmd, err)
 	}
 	defer s.Close()
 	w, err := plan(cmd.Context(), s)

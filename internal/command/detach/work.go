@@ -23,6 +23,8 @@ type work struct {
 const stateSQL = `SELECT jsonb_build_object('superuser', current_setting('is_superuser')::boolean, 'standby', pg_is_in_recovery(),
 	'elsewhere', ARRAY(SELECT DISTINCT quote_ident(datname) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname <> current_database()),
 	'subscribes', EXISTS (SELECT FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database()),
+	'slots', ARRAY(SELECT slot_name FROM pg_replication_slots WHERE database = current_database() ORDER BY 1),
+	'workers', current_setting('max_logical_replication_workers')::int,
 	'users', ARRAY(SELECT DISTINCT concat_ws(' at ', application_name, host(client_addr)) FROM pg_stat_activity WHERE datname IS NOT NULL
 		AND pid <> pg_backend_pid() AND (backend_type = 'walsender' OR backend_type = 'client backend' AND application_name ~ '^healer')))`
 
@@ -57,7 +59,8 @@ func plan(ctx context.Context, s *postgres.Server) (*work, error) {
 func (w *work) check(ctx context.Context, s *postgres.Server) error {
 	var state struct {
 		Superuser, Standby, Subscribes bool
-		Elsewhere, Users               []string
+		Elsewhere, Users, Slots        []string
+		Workers                        int
 	}
 	err := s.JSON(ctx, &state, stateSQL)
 	refuse := func(why, hint string) error {
@@ -73,6 +76,12 @@ func (w *work) check(ctx context.Context, s *postgres.Server) error {
 		return refuse("the server is still in recovery", "let the recovery end, or run SELECT pg_promote()")
 	case len(state.Users) > 0:
 		return refuse("the server seems to be a live node and not a copy, because these are connected to it: "+strings.Join(state.Users, ", "), "check the host and the port in --dsn")
+	case len(state.Slots) > 0 && state.Workers > 0:
+		// Nobody need be connected to a fenced node, but it keeps its peers' slots. A base backup has none. A disk
+		// snapshot has them, and differs from the node only in how it was started.
+		why := "the server may be a fenced node and not a copy, because it has these replication slots: "
+		return refuse(why+strings.Join(state.Slots, ", "), "check the host and the port in --dsn; "+
+			"if it is a copy, restart it with max_logical_replication_workers = 0")
 	case elsewhere != "" && !state.Subscribes:
 		return refuse("the subscriptions are in the database "+elsewhere, "connect to that database in --dsn")
 	case elsewhere != "":
