@@ -295,6 +295,7 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 func (s *settings) document(m *comparison, report rowsync.Report, err error) *document {
 	doc := &document{Report: report, DryRun: s.dryRun}
 	doc.Notes = append(doc.Notes, m.notes()...)
+	doc.nameLeftOut(m.group.Links, !s.refresh && s.origin == "")
 	if s.dryRun && s.source == "" && crossed(report) {
 		doc.Notes = append(doc.Notes, "a dry run does not look at unique indexes: of two rows with one value, a repair keeps the later one and saves the other")
 	}

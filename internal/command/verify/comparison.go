@@ -97,28 +97,8 @@ func (m *comparison) tables(ctx context.Context, patterns []pattern, onlyReceive
 		s.Problem = cmp.Or(s.Problem, why)
 	}
 	all = withUnreceived(all, missed, patterns)
-	if node := outsider(m.group.Names(), all); node != "" && !onlyReceived {
-		return nil, &topology.Fault{
-			Code: "no_subscription", Node: node, Hint: "healer status shows what is wrong with it; to compare the other nodes, name them in --between",
-			Err: errors.New("this node cannot be compared, because it neither publishes nor receives any of the replicated tables, as when its database is empty"),
-		}
-	}
 	slices.SortFunc(all, func(a, b rowsync.Spec) int { return strings.Compare(a.Name.String(), b.Name.String()) })
 	return pick(all, patterns, func(name topology.TableName) (bool, error) { return m.exists(ctx, name) })
-}
-
-// outsider returns a node that has no part in any table. The others would be compared without it, and all be called equal. It
-// returns "" if a table has a problem, because that is reported instead.
-func outsider(nodes []string, tables []rowsync.Spec) string {
-	if len(tables) == 0 || slices.ContainsFunc(tables, func(s rowsync.Spec) bool { return s.Problem != "" }) {
-		return ""
-	}
-	for _, node := range nodes {
-		if !slices.ContainsFunc(tables, func(s rowsync.Spec) bool { return slices.Contains(s.Nodes, node) }) {
-			return node
-		}
-	}
-	return ""
 }
 
 const existsSQL = `SELECT to_jsonb(EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace

@@ -50,7 +50,7 @@ func (d document) write(w io.Writer, f form) error {
 }
 
 // Verdict is the result in a sentence.
-func (d document) Verdict() string { return d.verdictOnRows() + d.butConstraints() }
+func (d document) Verdict() string { return d.verdictOnRows() + d.butLeftOut() + d.butConstraints() }
 
 func (d document) verdictOnRows() string {
 	switch d.Result {

@@ -179,6 +179,7 @@ func (j *job) define(ctx context.Context) error {
 	var defs []*definition
 	for at, n := range j.run.nodes {
 		if j.spec.Nodes != nil && !slices.Contains(j.spec.Nodes, n.Name) {
+			j.report.LeftOut = append(j.report.LeftOut, n.Name)
 			continue
 		}
 		d := j.defined[at][j.spec.Name]

@@ -84,6 +84,8 @@ type Table struct {
 	Key    []string `json:"key,omitempty"`
 	// Rows has the number of rows read on each node that has the table.
 	Rows map[string]int64 `json:"rows,omitempty"`
+	// LeftOut lists the nodes of the report on which the table was not read, because they neither send nor receive it.
+	LeftOut []string `json:"left_out,omitempty"`
 	// Blocks is how many buckets were compared. Unexplored is how many of them differ but were not read row by row, because
 	// enough differences had been found.
 	Blocks     int64 `json:"blocks"`
