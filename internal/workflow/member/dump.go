@@ -21,6 +21,8 @@ import (
 type dump struct {
 	// beforeRows has tables and publications, afterRows indexes, constraints, triggers and the like.
 	beforeRows, afterRows string
+	// userMappings has the statements that beforeRows runs without containing them.
+	userMappings string
 }
 
 // readDump runs pg_dump on the source once, and lets pg_restore write the two scripts.
@@ -55,7 +57,8 @@ func (r *filling) readDump(ctx context.Context, bin string) (d dump, err error) 
 		return plainSQL(restore(append(args, "--use-list="+list)...))
 	}
 	later := withoutJournalEntries(restore("--list", "--section=post-data"))
-	d.beforeRows = script(withoutExtensionComments(restore("--list", "--section=pre-data")) + publicationEntries(later))
+	first := withoutUserMappings(withoutExtensionComments(restore("--list", "--section=pre-data")))
+	d.beforeRows = script(first + publicationEntries(later))
 	d.afterRows = notNulls + script(later, "--no-publications") + keyNames
 	if err != nil {
 		return d, err
@@ -65,6 +68,14 @@ func (r *filling) readDump(ctx context.Context, bin string) (d dump, err error) 
 
 // amended adds to a dump what pg_dump leaves out, or takes a superuser for.
 func (r *filling) amended(ctx context.Context, d dump) (_ dump, err error) {
+	d.userMappings, err = r.readUserMappings(ctx)
+	if err != nil {
+		return d, err
+	}
+	r.userMappings = d.userMappings
+	if d.userMappings != "" {
+		d.beforeRows += createMappings
+	}
 	for _, with := range []func(context.Context, string) (string, error){r.withNotNullNames, r.withFirstParents, r.withExtensionOwners} {
 		d.beforeRows, err = with(ctx, d.beforeRows)
 		if err != nil {

@@ -46,6 +46,8 @@ type filling struct {
 	adding
 	// afterRows is the part of the schema that is created after the rows have been copied.
 	afterRows string
+	// userMappings are those of the latest dump.
+	userMappings string
 	// views are the materialized views to refresh.
 	views []topology.TableName
 	// login is Healer's role on the node.

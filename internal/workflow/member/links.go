@@ -28,7 +28,31 @@ func (r *run) links(ctx context.Context) error {
 			return err
 		}
 	}
-	return r.readPublished(ctx)
+	return inOrder(ctx, r.readPublished, r.ownSlots)
+}
+
+// strangerSQL selects whether a slot with the name $1 exists that no subscription to this database could read.
+const strangerSQL = `SELECT to_jsonb(EXISTS (SELECT FROM pg_replication_slots
+	WHERE slot_name = $1 AND (database, plugin) IS DISTINCT FROM (current_database(), 'pgoutput')))`
+
+// ownSlots fails if a slot that the plan would replace is somebody else's. The names come from the old subscriptions,
+// but hold for a whole server, and that may be a different one now.
+func (r *run) ownSlots(ctx context.Context) (found error) {
+	check := func(node, slot string) error {
+		var stranger bool
+		if err := r.Servers[node].JSON(ctx, &stranger, strangerSQL, slot); err != nil || !stranger {
+			return err
+		}
+		return &topology.Fault{
+			Code: "no_room", Node: node, Hint: "move its reader to a slot with another name, and drop it",
+			Err: fmt.Errorf("the mesh needs the name of replication slot %q, "+
+				"which is physical, or belongs to another database or plugin", slot),
+		}
+	}
+	for _, p := range r.peers {
+		found = Obstacles(found, check(p, r.to[p].Slot), check(r.node, r.back[p].Slot))
+	}
+	return found
 }
 
 // readPublished finds the tables that the source will send to the node.

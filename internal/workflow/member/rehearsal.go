@@ -109,7 +109,7 @@ func (r *filling) try(ctx context.Context, node string, parts []part, end string
 	if len(parts) == 0 {
 		return nil
 	}
-	conn, err := r.Servers[node].Session(ctx)
+	conn, err := r.schemaSession(ctx, node)
 	if err != nil {
 		return err
 	}

@@ -61,7 +61,8 @@ func (r *replacing) Handlers() map[planner.StepKind]executor.Handler {
 }
 
 func (r *replacing) takeSchema(ctx context.Context) error {
-	return inOrder(ctx, r.replaceSchema, r.forgetSchemaWork, r.emptyTables, r.bringSettings, r.admitToJournal, r.rights)
+	return inOrder(ctx, r.replaceSchema, r.forgetSchemaWork, r.emptyTables, r.bringSettings, r.nameLackingGrants,
+		r.admitToJournal, r.rights)
 }
 
 // forgetSchemaWork removes the marks of unfinished schema changes, because their tables are gone.

@@ -100,6 +100,9 @@ func (r *replacing) dumpSource(ctx context.Context) (dump, error) {
 
 // replacement returns what turns the node's schema into the part of the dump that comes before the rows.
 func (r *replacing) replacement(ctx context.Context, d dump) ([]part, error) {
+	if err := r.noLocalReplication(ctx); err != nil {
+		return nil, err
+	}
 	var schemas, kept []string
 	if err := r.Servers[r.source].JSON(ctx, &schemas, "SELECT jsonb_agg(nspname) FROM pg_namespace"); err != nil {
 		return nil, err
@@ -116,6 +119,15 @@ func (r *replacing) replacement(ctx context.Context, d dump) ([]part, error) {
 	drop := part{sql: fmt.Sprintf(dropAllSQL, db.QuoteLiteral(string(db.TextArray(schemas)))), fault: func(err error) error {
 		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: errors.New("cannot drop the node's tables and other objects to replace them with those of " + r.source + ", so the transaction was rolled back: " + serverMessage(err))}
 	}}
+	attached, err := r.stillAttached(ctx)
+	if err != nil {
+		return nil, err
+	}
+	updates, err := r.extensionUpdates(ctx)
+	if err != nil {
+		return nil, err
+	}
+	parts = slices.Concat(attached, updates, parts)
 	if r.undo == nil {
 		return append([]part{drop}, parts...), nil
 	}

@@ -65,7 +65,7 @@ func (r *filling) dumpable(ctx context.Context) error {
 
 // schema creates the source's tables on the node, unless they exist.
 func (r *filling) schema(ctx context.Context) error {
-	if err := inOrder(ctx, r.loadTables, r.bringSettings); err != nil {
+	if err := inOrder(ctx, r.loadTables, r.bringSettings, r.nameLackingGrants); err != nil {
 		return err
 	}
 	if r.Plan.Kind == planner.Add {
@@ -114,7 +114,7 @@ func (r *filling) loadIndexes(ctx context.Context) error {
 
 // load runs scripts on the node in one transaction.
 func (r *filling) load(ctx context.Context, scripts ...string) error {
-	conn, err := r.Servers[r.node].Session(ctx)
+	conn, err := r.schemaSession(ctx, r.node)
 	if err != nil {
 		return err
 	}

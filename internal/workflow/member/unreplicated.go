@@ -17,7 +17,8 @@ const unreplicatedSQL = `WITH r AS (SELECT c.*, jsonb_build_object('schema', n.n
 		'objects', (SELECT count(*) FROM pg_largeobject_metadata),
 		'views', (SELECT jsonb_agg(name ORDER BY oid) FROM r WHERE relkind = 'm' AND relispopulated),
 		'tables', (SELECT jsonb_agg(name ORDER BY oid) FROM r c
-			WHERE relkind IN ('r', 'p') AND NOT relispartition AND NOT ` + ofExtension + ` AND NOT EXISTS (
+			WHERE relkind IN ('r', 'p') AND NOT relispartition
+			AND (c.oid IN (SELECT unnest(extconfig) FROM pg_extension) OR NOT ` + ofExtension + `) AND NOT EXISTS (
 				SELECT FROM unnest($1::text[], $2::text[]) t(nsp, rel) JOIN pg_namespace n ON n.nspname = t.nsp
 				JOIN pg_class p ON (p.relnamespace, p.relname) = (n.oid, t.rel) WHERE c.oid = coalesce(pg_partition_root(p.oid), p.oid))))`
 
