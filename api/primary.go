@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -106,7 +107,7 @@ func check(role roles, primary bool) http.Handler {
 		if query.Has("lag") {
 			limit, err := parseBytes(query.Get("lag"))
 			if err != nil {
-				plain(w, http.StatusBadRequest, "lag is not a size: write bytes, or a number with kB, MB, GB or TB; as in PostgreSQL, the unit is case-sensitive\n")
+				plain(w, http.StatusBadRequest, "lag is "+err.Error()+"\n")
 				return
 			}
 			maxLag = &limit
@@ -166,7 +167,8 @@ func parseBytes(s string) (uint64, error) {
 	if size := n * float64(int64(1)<<shift); known && err == nil && size >= 0 && size < 1<<63 {
 		return uint64(size), nil
 	}
-	return 0, fmt.Errorf("%q is not a size: write bytes, or a number with kB, MB, GB or TB; as in PostgreSQL, the unit is case-sensitive", s)
+	return 0, errors.New("not a size: write bytes, or a number with kB, MB, GB or TB; " +
+		"as in PostgreSQL, the unit is case-sensitive")
 }
 
 func collectPrimary(s Status, set func(string, float64, ...string)) {

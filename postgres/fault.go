@@ -143,7 +143,8 @@ func connectionLost(err error) bool {
 func networkHint(err error) string {
 	switch {
 	case errors.Is(err, session.ErrOtherRole):
-		return "point the dsn at the primary, or promote this standby"
+		return "check the hosts and target_session_attrs in the dsn, which must lead to the node's primary server; " +
+			"promote a standby only if that server is down and will stay down"
 	case strings.Contains(err.Error(), "server refused TLS connection"): // pgconn has no value for this error
 		return "set ssl = on on the server, or change sslmode in the dsn"
 	default:

@@ -39,22 +39,30 @@ type Server struct {
 func Open(name, dsn string) (*Server, error) {
 	at, err := CheckDSN(dsn)
 	if err != nil {
-		return nil, fmt.Errorf("cannot use the dsn of node %s: %w", name, err)
+		return nil, unusableDSN(name, err)
 	}
 	source, err := sourceOf(dsn)
 	if err != nil {
-		return nil, fmt.Errorf("cannot use the dsn of node %s: %w", name, err)
+		return nil, unusableDSN(name, err)
 	}
 	sockets := newSockets()
 	pool, err := poolOf(source, sockets.dial)
 	if err != nil {
-		return nil, fmt.Errorf("node %s: %w", name, err)
+		return nil, unusableDSN(name, err)
 	}
 	return &Server{
 		name: name, source: source, pool: pool, sockets: sockets, endpoint: at,
 		holder: new(holder), distance: new(distance), spares: new(spares), freed: make(chan struct{}),
 		movers: &movers{idle: map[*pgx.Conn]*time.Timer{}},
 	}, nil
+}
+
+// unusableDSN names the node in an error, unless the server has no name yet.
+func unusableDSN(node string, err error) error {
+	if node == "" {
+		return err
+	}
+	return fmt.Errorf("cannot use the dsn of node %s: %w", node, err)
 }
 
 // sourceOf parses a connection string that has been checked.

@@ -215,8 +215,11 @@ func (p *providers) note(node string, subs []Subscription, fences []topology.Fen
 	gone := func(k string, _ links.Memory) bool { return strings.HasPrefix(k, node+"/") && !here[k] }
 	maps.DeleteFunc(p.found, gone)
 	maps.DeleteFunc(p.known, func(k string, m links.Memory) bool {
+		if !gone(k, m) {
+			return false
+		}
 		redirected := slices.ContainsFunc(subs, func(s Subscription) bool { return strings.HasPrefix(k, keyWithoutAddress(node, s)) })
-		return gone(k, m) && (redirected || proved[m.Provider] || p.servers[m.Provider] == nil)
+		return redirected || proved[m.Provider] || p.servers[m.Provider] == nil
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -122,11 +123,31 @@ func clusterName(s string) string {
 	return orElse(s, "cluster")
 }
 
+// checkOut finds what keeps the file from being written, before any server is asked.
+func (s *settings) checkOut() error {
+	if s.dry {
+		return nil
+	}
+	_, err := os.Stat(s.out)
+	switch {
+	case err == nil && !s.force:
+		return cli.Hint(fmt.Errorf("%s already exists", s.out), "give --force to overwrite it, or another --out")
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return cli.Hint(fmt.Errorf("--out: %w", err), "name a file in a directory that you may write to")
+	case s.secure: // the directory is created with that of the secrets
+		return nil
+	}
+	dir := filepath.Dir(s.out)
+	if _, err := os.Stat(dir); err != nil {
+		missing := fmt.Errorf("--out %s: the directory %s does not exist", s.out, dir)
+		return cli.Hint(missing, "create it, or give another --out")
+	}
+	return nil
+}
+
 func (s *settings) run(cmd *cobra.Command, given conninfo.Params, check config.DSNCheck, environ []string) error {
-	if !s.dry && !s.force {
-		if _, err := os.Stat(s.out); !errors.Is(err, fs.ErrNotExist) {
-			return cli.Hint(fmt.Errorf("%s already exists", s.out), "give --force to overwrite it, or another --out")
-		}
+	if err := s.checkOut(); err != nil {
+		return err
 	}
 	w := walk{given: given, ignored: s.ignored, reader: read}
 	m, err := w.find(cmd.Context())

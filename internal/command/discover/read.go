@@ -2,7 +2,6 @@ package discover
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -136,8 +135,7 @@ func read(ctx context.Context, dsn conninfo.Params) (server, error) {
 	defer cancel()
 	s, err := postgres.Open("", dsn.String())
 	if err != nil {
-		// The node has no name yet, so only the problem is shown.
-		return server{}, errors.Unwrap(err)
+		return server{}, err
 	}
 	defer s.Close()
 	var out server

@@ -20,7 +20,18 @@ const abandoned = time.Hour
 
 // Write creates or replaces a file, for its owner alone. Its directory must exist. After an
 // error the file has the old content or the new one, and the new one may not last.
-func Write(path string, content []byte) error { return write(path, content, (*os.File).Sync) }
+//
+// Every error is an *fs.PathError that names path, since the temporary file means nothing to an operator.
+func Write(path string, content []byte) error {
+	err := write(path, content, (*os.File).Sync)
+	if err == nil {
+		return nil
+	}
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		err = errno
+	}
+	return &fs.PathError{Op: "write", Path: path, Err: err}
+}
 
 func write(path string, content []byte, sync func(*os.File) error) error {
 	// Hidden, so that what copies dir/* leaves it behind.

@@ -29,7 +29,7 @@ func TestRepairSettlesUniqueValues(t *testing.T) {
 		"an update is taken back":  {writes: old + `n1 update t set u = 'x' where id = 1|n2 update t set u = 'x' where id = 2`, want: "1a 2x | 1a 2x"},
 		"the rival is outdated":    {writes: early + "|" + late + `|n1 insert into t values (2, 'y')`, want: "1x 2y | 1x 2y"},
 		"the winner has a child":   {writes: early + "|" + late + `; insert into c values (2)`, want: "2x | 2x"},
-		"the loser has a child":    {writes: early + `; insert into c values (1)|` + late, want: "1x | 2x", why: "stays on its own node: the older row cannot be deleted, because on n1, rows of public.c would lose their parent"},
+		"the loser has a child":    {writes: early + `; insert into c values (1)|` + late, want: "1x | 2x", why: "stays on its own node: the row that loses the conflict cannot be removed, because on n1, rows of public.c would lose their parent"},
 		"conflicts stop":           {writes: early + "|" + late, options: Options{Winner: ByEvidence{Contested: true}}, want: "1x | 2x", why: "--conflicts last_update_wins"},
 		"one node lacks the index": {writes: `n1 drop index t_u|` + early + `|n1 insert into t values (2, 'x')|` + late, want: "1x 2x | 2x", why: "23505"},
 	} {

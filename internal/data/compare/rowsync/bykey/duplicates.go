@@ -108,7 +108,8 @@ func (v *Verifier) resolveDuplicate(ctx context.Context, sides [2]refusal) error
 			return err
 		}
 		if loser.problem != nil {
-			why = fmt.Errorf("the older row cannot be deleted, because %s; %s", integrity.WithoutRemedy(loser.problem), keepBoth)
+			why = fmt.Errorf("the row that loses the conflict cannot be removed, because %s; %s",
+				integrity.WithoutRemedy(loser.problem), keepBoth)
 		}
 	}
 	for _, f := range sides {
