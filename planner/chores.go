@@ -12,6 +12,8 @@ type Chores struct {
 	GiveUp, NearLimit []SlotRelease
 	// Resume are the subscriptions to enable on the agent's own node.
 	Resume []Resumption
+	// StopStreaming are the names of the subscriptions on the agent's own node that are to get streaming = off.
+	StopStreaming []string
 	// Crashes are the server crashes, after which transactions are applied twice, that are to be recorded as handled.
 	Crashes []Crash
 	// Checks are the checks for lost transactions to start, unless they are already running. Each agent runs its own.
@@ -27,7 +29,7 @@ type Chores struct {
 func (w World) chores(acts bool) Chores {
 	return Chores{
 		GiveUp: w.toGiveUp(), NearLimit: w.nearLimit(), Resume: w.toResume(), Crashes: w.crashes(acts), Checks: w.checks(), Proven: w.proven(),
-		Backlogs: w.backlogs(acts), Upgraded: w.upgraded(),
+		Backlogs: w.backlogs(acts), Upgraded: w.upgraded(), StopStreaming: w.streaming(),
 	}
 }
 
@@ -69,6 +71,22 @@ func (w World) toResume() (out []Resumption) {
 		}
 	}
 	return out
+}
+
+// streaming returns the own subscriptions that stream open transactions, which PostgreSQL can get wrong after a
+// rollback to a savepoint. One that has skipped a transaction is left alone, because to alter it would hide that.
+func (w World) streaming() (names []string) {
+	own, _ := w.Observation.Node(w.Self)
+	if own.InRecovery || !w.mayActOn(w.Self) {
+		return nil
+	}
+	for _, sub := range own.Subscriptions {
+		follows := sub.Enabled && sub.Provider != "" && w.Alive(sub.Provider)
+		if follows && sub.Streams && !sub.Skipped {
+			names = append(names, sub.Name)
+		}
+	}
+	return names
 }
 
 // Crash is a server crash after which a subscription receives transactions that it had already applied. That brings back

@@ -43,6 +43,9 @@ func explainChores(t *testing.T, d *datadriven.TestData) string {
 			fmt.Fprintf(&b, "  %s\n", r.Tried())
 			w.Notes.Resumes.Failed(r.Tried(), false, w.Now)
 		}
+		for _, name := range decided.Chores.StopStreaming {
+			fmt.Fprintf(&b, "  set streaming = off on %s\n", name)
+		}
 		for _, c := range decided.Chores.Crashes {
 			if c.Mark {
 				fmt.Fprintf(&b, "  mark a comparison on %s\n", c.Subscription.Provider)

@@ -29,6 +29,11 @@ func clauses() []clause {
 		apply   func(t *testing.T, n *topology.NodeState, m []string)
 	}{
 		{`reads (\w+) to (\S+)( fenced| fenced as system (\d+) timeline (\d+))?( disabled| halted)?( draining)?`, readClause},
+		{`streams( and has skipped)?`, func(_ *testing.T, n *topology.NodeState, m []string) {
+			for i := range n.Subscriptions {
+				n.Subscriptions[i].Streams, n.Subscriptions[i].Skipped = true, m[1] != ""
+			}
+		}},
 		{`reads an unknown node`, func(_ *testing.T, n *topology.NodeState, _ []string) {
 			n.Subscriptions = append(n.Subscriptions, topology.Subscription{Name: "sub_unknown", Enabled: true})
 		}},

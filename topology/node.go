@@ -99,6 +99,8 @@ type Subscription struct {
 	// SynchronousCommit is the subscription's synchronous_commit option, if the engine has one.
 	Application       string `json:"-"`
 	SynchronousCommit string `json:"-"`
+	// Streams is set if the subscription's option streaming is on or parallel.
+	Streams bool `json:"-"`
 	// Stores has a mark for each file in which the node's agent may have commits that it has confirmed to the provider, beyond Progress.
 	Stores []string `json:"-"`
 }

@@ -8,8 +8,13 @@ import (
 
 	"healer/internal/data/compare/lineage"
 	"healer/internal/data/repair/repairs"
+	"healer/internal/data/server/access"
 	"healer/planner"
+	"healer/postgres"
 )
+
+// alterAgainAfter is the pause after a subscription could not be altered.
+const alterAgainAfter = time.Minute
 
 // chores does the small tasks that the planner asks for in addition to plans.
 type chores struct {
@@ -20,8 +25,8 @@ type chores struct {
 	repairs  *repairs.Gate
 	slots    *slotGuard
 	// checking has the nodes that are being checked for lost transactions, and marking the backlogs whose start LSN is being
-	// recorded on a server. They keep the same task from being started twice.
-	checking, marking sync.Map
+	// recorded on a server. altering has the subscriptions that are being altered. They keep the same task from being started twice.
+	checking, marking, altering sync.Map
 }
 
 // do carries out the chores of a decision. If one fails, the planner asks for it again in the next pass of the reconcile loop.
@@ -29,6 +34,9 @@ func (c *chores) do(ctx context.Context, w planner.World, d planner.Decision) {
 	c.slots.do(ctx, w, d.Chores)
 	for _, r := range d.Chores.Resume {
 		c.resumeHalted(ctx, w, r, d.Notes.Resumes)
+	}
+	for _, name := range d.Chores.StopStreaming {
+		c.background.Go(func() { c.stopStreaming(ctx, name) })
 	}
 	for _, crash := range d.Chores.Crashes {
 		c.noteCrash(ctx, crash)
@@ -66,6 +74,23 @@ func (c *chores) markBacklog(ctx context.Context, of planner.Backlog) {
 	}
 	if err := owe(ctx, of.On, of.Node, of.From); err != nil && ctx.Err() == nil {
 		c.log.Warn("cannot record that a node is down or lagging, so that its rows are compared later; will retry", "node", of.Node, "on", of.On, "error", err)
+	}
+}
+
+// stopStreaming sets streaming = off on a subscription of this node, whose apply worker then restarts.
+func (c *chores) stopStreaming(ctx context.Context, subscription string) {
+	if _, busy := c.altering.LoadOrStore(subscription, true); busy {
+		return
+	}
+	defer c.altering.Delete(subscription)
+	err := access.StopStreaming(ctx, c.servers[c.node], subscription)
+	switch {
+	case err == nil:
+		c.log.Info("set streaming = off, because PostgreSQL can stream rows that were rolled back", "subscription", subscription)
+		c.passes.now()
+	case ctx.Err() == nil:
+		c.log.Warn("cannot set streaming = off; will retry", "subscription", subscription, "error", err)
+		_ = postgres.Pause(ctx, alterAgainAfter) // it fails only when the agent stops
 	}
 }
 

@@ -108,7 +108,7 @@ func subscribe(n, peer topology.NodeState, obs topology.Observation) string {
 			publications, like = identifiers(sub.Publications), fmt.Sprintf(", with the subconninfo of %s on %s", postgres.Ident(sub.Name), other.Name)
 		}
 	}
-	steps = append(steps, fmt.Sprintf("on %s%s: CREATE SUBSCRIPTION %s CONNECTION '...' PUBLICATION %s WITH (origin = none, copy_data = false)",
+	steps = append(steps, fmt.Sprintf("on %s%s: CREATE SUBSCRIPTION %s CONNECTION '...' PUBLICATION %s WITH (origin = none, streaming = off, copy_data = false)",
 		n.Name, like, postgres.Ident(name), publications), compare)
 	return strings.Join(steps, "; ")
 }

@@ -43,7 +43,7 @@ func TestSubscriptions(t *testing.T) {
 		"dropped": {
 			drop, topology.FindingLinkMissing,
 			`on n1: SELECT pg_drop_replication_slot('n3_from_n1'); on n3, with the subconninfo of "n2_from_n1" on n2: ` +
-				`CREATE SUBSCRIPTION "n3_from_n1" CONNECTION '...' PUBLICATION "mesh" WITH (origin = none, copy_data = false); ` +
+				`CREATE SUBSCRIPTION "n3_from_n1" CONNECTION '...' PUBLICATION "mesh" WITH (origin = none, streaming = off, copy_data = false); ` +
 				`then, for the changes that n3 has missed: healer verify --repair --dry-run --source n1`,
 		},
 		"dropped where an extension replicates": {func(obs topology.Observation) {

@@ -45,8 +45,9 @@ type Subscription struct {
 	Publications []string `json:"publications"`
 	// Forwards names the origins whose changes the provider forwards.
 	Forwards string `json:"forwards"`
-	// SynchronousCommit is as in topology.Subscription.
+	// SynchronousCommit and Streams are as in topology.Subscription.
 	SynchronousCommit string `json:"synchronous_commit"`
+	Streams           bool   `json:"streams"`
 	// Owned is set when Healer's role may alter it.
 	Owned bool `json:"owned"`
 	// ConnInfo is its connection string, empty if that cannot be read.

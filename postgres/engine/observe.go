@@ -235,6 +235,7 @@ func (e *Engine) exported(d Dialect, node, database string, subs []Subscription,
 			}),
 		}
 		out[i].Asked, out[i].SynchronousCommit = askedAt(database, s.ID, marks), s.SynchronousCommit
+		out[i].Streams = s.Streams
 		for _, name := range marks {
 			if store, is := term.ParseStore(database, name); is && store.Subscription == s.ID {
 				out[i].Stores = append(out[i].Stores, name)

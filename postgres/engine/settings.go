@@ -16,7 +16,6 @@ import (
 type subscriptionSettings struct {
 	Owner            string `json:"owner"`
 	Binary           bool   `json:"subbinary"`
-	Streaming        string `json:"substream"`
 	TwoPhase         string `json:"subtwophasestate"`
 	DisableOnError   bool   `json:"subdisableonerr"`
 	PasswordRequired bool   `json:"subpasswordrequired"`
@@ -44,12 +43,8 @@ func settingsOf(ctx context.Context, s *postgres.Server, id uint32) (set subscri
 	return set, err
 }
 
-// options returns the CREATE SUBSCRIPTION options whose values differ from the default in some PostgreSQL version.
-func (s subscriptionSettings) options() []string {
-	out := []string{"streaming = " + map[string]string{"t": "on", "p": "parallel"}[s.Streaming]}
-	if s.Streaming == "f" || s.Streaming == "" {
-		out[0] = "streaming = off"
-	}
+// options returns the CREATE SUBSCRIPTION options whose values differ from the default. streaming is not kept.
+func (s subscriptionSettings) options() (out []string) {
 	for _, o := range []struct {
 		said string
 		is   bool

@@ -17,7 +17,7 @@ func TestOptionsOfPostgreSQL19AreKept(t *testing.T) {
 		if err := json.Unmarshal([]byte(row), &s); err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Join(s.options()[1:], ", "); got != want {
+		if got := strings.Join(s.options(), ", "); got != want {
 			t.Errorf("%s: %q", row, got)
 		}
 	}

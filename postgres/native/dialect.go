@@ -2,6 +2,7 @@ package native
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -85,6 +86,7 @@ func (Dialect) Subscriptions(g engine.Grants) string {
 		'conninfo', ` + conninfo + `, 'progress', ` + progress + `,
 		'received', (SELECT coalesce(max(w.received_lsn), '0/0') FROM pg_stat_subscription w
 			WHERE w.subid = s.oid AND w.pid IS NOT NULL AND w.relid IS NULL AND w.leader_pid IS NULL),
+		'streams', s.substream <> 'f',
 		'disable_on_error', s.subdisableonerr, 'skips', s.subskiplsn <> '0/0' OR ` + skips + `,
 		'failures', coalesce((SELECT t.apply_error_count FROM pg_stat_get_subscription_stats(s.oid) t), 0),
 		'copied', coalesce((SELECT CASE WHEN count(*) = count(r.srsublsn) THEN min(r.srsublsn) END
@@ -216,6 +218,9 @@ func (Dialect) Create(l engine.Link) (string, error) {
 	options := append([]string{
 		"enabled = false", "create_slot = false", "copy_data = false", "origin = none", "slot_name = " + postgres.Literal(l.Slot),
 	}, l.Options...)
+	if !slices.ContainsFunc(l.Options, func(o string) bool { return strings.HasPrefix(o, "streaming") }) {
+		options = append(options, "streaming = off") // not the default from PostgreSQL 18 on; see Findings
+	}
 	sql := "CREATE SUBSCRIPTION " + postgres.Ident(l.Name) + " CONNECTION " + postgres.Literal(l.ConnInfo) +
 		" PUBLICATION " + strings.Join(quoted, ", ") + " WITH (" + strings.Join(options, ", ") + ")"
 	if l.Owner != "" {
@@ -224,8 +229,8 @@ func (Dialect) Create(l engine.Link) (string, error) {
 	return sql, nil
 }
 
-// Findings reports two problems: Healer's role lacks the privileges of the subscription's owner, or the subscription also
-// receives the changes that its provider has applied from other nodes (origin = any).
+// Findings reports three problems: Healer's role lacks the privileges of the subscription's owner, the subscription also
+// receives the changes that its provider has applied from other nodes (origin = any), or it streams open transactions.
 func (Dialect) Findings(s engine.Subscription, known bool) []topology.Finding {
 	var out []topology.Finding
 	name := postgres.Ident(s.Name)
@@ -241,6 +246,14 @@ func (Dialect) Findings(s engine.Subscription, known bool) []topology.Finding {
 			Code: "subscription_origin", Blocking: true,
 			Detail: fmt.Sprintf("subscription %q has origin = any: it also receives changes that its publisher applied from other nodes, so changes loop", s.Name),
 			Remedy: "ALTER SUBSCRIPTION " + name + " SET (origin = none)",
+		})
+	}
+	if known && s.Streams {
+		out = append(out, topology.Finding{
+			Code: "subscription_streams",
+			Detail: fmt.Sprintf("subscription %q streams large transactions before their commits: after ROLLBACK TO SAVEPOINT, "+
+				"PostgreSQL can apply the rows that were rolled back, or omit a new column", s.Name),
+			Remedy: "ALTER SUBSCRIPTION " + name + " SET (streaming = off)",
 		})
 	}
 	return out

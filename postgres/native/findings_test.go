@@ -140,6 +140,32 @@ func TestEchoingSubscriptionBlocks(t *testing.T) {
 	}
 }
 
+func TestStreamingSubscriptionIsReported(t *testing.T) {
+	t.Parallel()
+	mesh := ownMesh(t, false)
+	exec(t, mesh.Node("n1"), fmt.Sprintf("ALTER SUBSCRIPTION %s SET (streaming = parallel)", localpg.SubscriptionName("n1", "n2")))
+	e := engineOf(t, mesh, nil)
+	remedies := func() (sql string) {
+		for _, f := range observed(t, e, "n1").Findings {
+			if f.Code == "subscription_streams" && !f.Blocking {
+				sql += f.Remedy + ";"
+			}
+		}
+		return sql
+	}
+	link, _, err := e.LinkOf(t.Context(), "n1", "n2")
+	if sql, _ := (Dialect{}).Create(link); err != nil || !strings.Contains(sql, "streaming = off") {
+		t.Errorf("it would be recreated by %s (%v)", sql, err)
+	}
+	if remedies() == "" {
+		t.Fatal("no warning")
+	}
+	exec(t, mesh.Node("n1"), remedies())
+	if left := remedies(); left != "" {
+		t.Errorf("still %s", left)
+	}
+}
+
 // A connection pooler in front of a server is a blocking finding; a proxy that only
 // forwards bytes, such as HAProxy, is none.
 func TestFindingOfAPooler(t *testing.T) {

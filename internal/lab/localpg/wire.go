@@ -57,7 +57,7 @@ func (m *Mesh) subscribe(ctx context.Context, to *Server) error {
 		}
 		name := SubscriptionName(to.Name(), from.Name())
 		dsn := m.stream(from, to)
-		all = append(all, fmt.Sprintf("create subscription %s connection %s publication %s with (origin = none, copy_data = false, create_slot = false, slot_name = %s)",
+		all = append(all, fmt.Sprintf("create subscription %s connection %s publication %s with (origin = none, streaming = off, copy_data = false, create_slot = false, slot_name = %s)",
 			name, quoteLiteral(dsn), Publication, quoteLiteral(name)))
 	}
 	if err := to.execEach(ctx, all); err != nil {

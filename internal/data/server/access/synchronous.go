@@ -107,8 +107,17 @@ func EndWaitingMigrations(ctx context.Context, s *postgres.Server) (pids []int, 
 
 // SetFlushing sets a subscription's synchronous_commit.
 func SetFlushing(ctx context.Context, s *postgres.Server, subscription, value string) error {
+	return setOption(ctx, s, subscription, "synchronous_commit = "+postgres.Literal(value))
+}
+
+// StopStreaming has a subscription receive each transaction only after its commit.
+func StopStreaming(ctx context.Context, s *postgres.Server, subscription string) error {
+	return setOption(ctx, s, subscription, "streaming = off")
+}
+
+func setOption(ctx context.Context, s *postgres.Server, subscription, option string) error {
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
-		return postgres.DDL(ctx, tx, "ALTER SUBSCRIPTION "+postgres.Ident(subscription)+" SET (synchronous_commit = "+postgres.Literal(value)+")")
+		return postgres.DDL(ctx, tx, "ALTER SUBSCRIPTION "+postgres.Ident(subscription)+" SET ("+option+")")
 	})
 }
 
