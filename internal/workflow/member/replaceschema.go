@@ -100,9 +100,6 @@ func (r *replacing) dumpSource(ctx context.Context) (dump, error) {
 
 // replacement returns what turns the node's schema into the part of the dump that comes before the rows.
 func (r *replacing) replacement(ctx context.Context, d dump) ([]part, error) {
-	if err := r.noLocalReplication(ctx); err != nil {
-		return nil, err
-	}
 	var schemas, kept []string
 	if err := r.Servers[r.source].JSON(ctx, &schemas, "SELECT jsonb_agg(nspname) FROM pg_namespace"); err != nil {
 		return nil, err
@@ -141,6 +138,9 @@ func (r *replacing) replacement(ctx context.Context, d dump) ([]part, error) {
 
 // rehearseReplacing replaces the schema in a transaction that it rolls back. So a node that lacks a role or an extension keeps its rows.
 func (r *replacing) rehearseReplacing(ctx context.Context) error {
+	if err := r.noLocalReplication(ctx); err != nil {
+		return err
+	}
 	r.login, _ = r.Servers[r.node].Login(ctx)
 	d, err := r.dumpSource(ctx)
 	if err != nil {

@@ -62,7 +62,7 @@ EXCEPTION WHEN OTHERS THEN -- its context would quote the statements
 END $$;
 `
 
-const passMappingsSQL = `SELECT set_config('healer.user_mappings', $1, false), (SELECT set_config(name, 'off', false)
+const setMappingsSQL = `SELECT set_config('healer.user_mappings', $1, false), (SELECT set_config(name, 'off', false)
 	FROM pg_settings WHERE name = 'pg_stat_statements.track_utility' AND has_parameter_privilege(name, 'SET'))`
 
 // withoutUserMappings removes the mappings from an archive's table of contents.
@@ -117,7 +117,7 @@ func (r *filling) schemaSession(ctx context.Context, node string) (*pgconn.PgCon
 	if err != nil || r.userMappings == "" {
 		return conn, err
 	}
-	if _, err := db.Query(ctx, conn, passMappingsSQL, []byte(r.userMappings)); err != nil {
+	if _, err := db.Query(ctx, conn, setMappingsSQL, []byte(r.userMappings)); err != nil {
 		postgres.Hangup(conn)
 		return nil, postgres.Wrap(node, err)
 	}
