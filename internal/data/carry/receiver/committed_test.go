@@ -154,6 +154,7 @@ func randomStatement(dice *rand.Rand, client, savepoints int) (string, int) {
 }
 
 func TestStoreHasOnlyCommittedRows(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	p, dice := newPrimary(t), pgtest.Dice(t)
 	p.receive(p)
