@@ -45,10 +45,7 @@ var faults = []fault{
 	{"sends nothing to a peer", false, func(w *world, n *node) { w.anyNode().from[n.index].starved = true }},
 	{"has all its apply workers held back", false, (*world).holdWorkers},
 	{"sends nothing to a peer or its agent", false, func(w *world, n *node) { w.anyNode().stallLine(n) }},
-	{"has a follower that needs a rebuild", false, func(w *world, _ *node) {
-		w.cannotFollow(w.anyNode())
-		w.within(3*second, w.barred)
-	}},
+	{"has a follower that needs a rebuild", false, func(w *world, _ *node) { w.cannotFollow(w.anyNode()) }},
 	{"has a full disk under its agent", false, func(_ *world, n *node) { n.diskFull = true }},
 	{"loses its data directory", false, func(w *world, n *node) { w.forget(n) }},
 	{"is lost, and all agents lose their data directories", true, func(w *world, n *node) {
@@ -155,9 +152,14 @@ func (w *world) suffer() error {
 	}
 	w.rough = true
 	harms := 2 + w.rand.IntN(5)
-	if w.chance(3) {
+	switch w.rand.IntN(4) {
+	case 0:
 		w.crashInTurn()
 		harms = w.rand.IntN(2)
+	case 1:
+		w.cannotFollow(w.anyNode())
+		w.within(3*second, w.barred)
+		w.pass(w.rand.IntN(2 * second))
 	}
 	for range harms {
 		w.harm()
@@ -181,7 +183,7 @@ func (w *world) suffer() error {
 		}
 		mayHeal := w.orders.Policy.Mode == planner.ModeAuto && !slices.Contains(w.orders.Paused, "")
 		handsOff := mayHeal && (len(down) == 0 || w.provable())
-		if handsOff || remedies == 3 || !w.applyRemedy(status.Remedy) {
+		if handsOff || remedies == 3 || !w.applyRemedy(status.Remedy) && !w.startNamed(status) {
 			w.fail("clients cannot write: %s; %s", status.Why, status.Remedy)
 		}
 	}
@@ -206,6 +208,18 @@ func (w *world) applyRemedy(remedy string) bool {
 		return false
 	}
 	return true
+}
+
+// startNamed is the operator, who starts the nodes that the status asks for or reports as down.
+func (w *world) startNamed(status role.Answer) (started bool) {
+	for _, n := range w.nodes {
+		named := strings.HasPrefix(status.Remedy, "start "+n.name) || strings.Contains(status.Why, n.name+" is down")
+		if named && !n.up {
+			w.mendHost(n)
+			started = true
+		}
+	}
+	return started
 }
 
 func (w *world) unverified(n *node) bool { return term.Unverified(w.observe(n), n.name) }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"healer/internal/primary/election"
 	"healer/internal/primary/quorum"
@@ -106,12 +107,17 @@ func (s *step) whyNoneWritable() (why, remedy string) {
 	last := s.View.Served.Node
 	if slices.Contains(s.World.Lost(), last) && HealingHeldUp(s.World.Orders) == "" {
 		if unread := s.unreadConfirmers([]string{last}); unread != "" {
-			return none + ", and " + unread, "bring back one of those nodes; to continue without them: docs/quorum.md#go-on-without-a-quorum"
+			return none + ", and " + unread, "start " + last + ", or those of these nodes that are down; " +
+				"to continue without them: docs/quorum.md#go-on-without-a-quorum"
 		}
 	}
 	why = none
 	if own := s.whyUnfit(); own != "" && !s.Policy.Witness {
 		why += " (" + s.node + ": " + own + ")"
 	}
-	return why, cmp.Or(HealingHeldUp(s.World.Orders), "ask each agent why: GET /writable")
+	remedy = "ask each agent why: GET /writable"
+	if lost := s.World.Lost(); len(lost) > 0 {
+		remedy = "start " + strings.Join(lost, ", ") + ", or " + remedy
+	}
+	return why, cmp.Or(HealingHeldUp(s.World.Orders), remedy)
 }
