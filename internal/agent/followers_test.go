@@ -35,10 +35,9 @@ func newFollowers(t *testing.T, schema ...string) *cluster {
 	t.Setenv("PATH", c.Text("n1", "SELECT setting FROM pg_config WHERE name = 'BINDIR'")+":"+os.Getenv("PATH"))
 	c.cfg.Commit, c.cfg.Writers, c.cfg.Schema = config.CommitQuorum, config.WritersPrimary, config.Schema{Heal: config.HealSchema, Triggers: true}
 	c.cfg.Links.Heal, c.cfg.Recovery.Rebuild = config.HealLinks, config.ReadmitByAgents
-	c.startAll()
+	c.startWithPrimary()
 	c.selects(confirmers, "2")
 	c.selects("SELECT healer_ddl.active()", "true")
-	c.passes("n1", "/primary")
 	return c
 }
 
@@ -163,8 +162,7 @@ func TestNextPrimaryHasTheRoles(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Schema: []string{"CREATE TABLE items (id int PRIMARY KEY); CREATE ROLE leaver LOGIN"}}, nil)
 	c.cfg.Writers, c.cfg.Schema, c.cfg.Roles.Follow = config.WritersPrimary, config.Schema{Heal: config.HealSchema, Triggers: true}, true
-	c.startAll()
-	c.passes("n1", "/primary")
+	c.startWithPrimary()
 	c.Must(<-c.commit("n1", "ALTER ROLE leaver NOLOGIN; SELECT lo_create(0)"))
 	c.selects("SELECT rolcanlogin FROM pg_roles WHERE rolname = 'leaver'", "false")
 	c.statusHas("large_objects")
@@ -177,8 +175,7 @@ func TestFailureToCopyRolesIsInTheStatus(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Schema: []string{"CREATE TABLE items (id int PRIMARY KEY); CREATE ROLE leaver LOGIN"}}, nil)
 	c.cfg.Writers, c.cfg.Schema, c.cfg.Roles.Follow = config.WritersPrimary, config.Schema{Heal: config.HealSchema, Triggers: true}, true
-	c.startAll()
-	c.passes("n1", "/primary")
+	c.startWithPrimary()
 	c.Must(<-c.commit("n1", "ALTER ROLE leaver NOLOGIN"))
 	c.selects("SELECT rolcanlogin FROM pg_roles WHERE rolname = 'leaver'", "false")
 	for _, node := range []string{"n2", "n1"} {

@@ -71,19 +71,28 @@ func (c *cluster) counter(node string) int64 {
 
 const increment = "UPDATE account SET amount = amount + 1 WHERE id = 1"
 
+// startWithPrimary starts the agents, and returns when n1 is the primary.
+func (c *cluster) startWithPrimary() {
+	c.Helper()
+	c.cfg.Detection.EvidenceTTL = 5 * time.Second // no stall of the machine ends the lease
+	c.startAll()
+	if first := c.oneOf(c.Mesh.Names()...); first != "n1" { // the others wait only so long for a slow n1
+		c.handOver(first, "n1")
+	}
+	c.passes("n1", "/primary")
+}
+
 // withPrimary starts a cluster whose primary is n1, with a counter at 0.
 func withPrimary(t *testing.T, opts localpg.Options, prefer ...string) *cluster {
 	t.Helper()
 	c := newCluster(t, opts, nil)
 	c.cfg.Primary.Prefer = prefer
-	c.cfg.Detection.EvidenceTTL = 5 * time.Second // no stall of the machine ends the lease
 	c.Exec("n1", "INSERT INTO account VALUES (1, 'counter')")
 	c.CaughtUp()
-	c.startAll()
+	c.startWithPrimary()
 	for _, n := range c.Mesh.Names() {
 		c.passes(n, "/writable")
 	}
-	c.passes("n1", "/primary")
 	return c
 }
 

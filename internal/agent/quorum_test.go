@@ -59,11 +59,10 @@ func TestQuorumCommit(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.cfg.Commit, c.cfg.Writers, c.cfg.Schema = config.CommitQuorum, config.WritersPrimary, config.Schema{Heal: config.HealSchema, Triggers: true}
-	c.startAll()
+	c.startWithPrimary()
 	c.selects(confirmers, "2")
 	c.selects("SELECT count(*) FROM pg_subscription WHERE subsynccommit = 'local'", "2")
 	c.selects("SELECT healer_ddl.active()", "true")
-	c.answersWith("n1", "/primary", http.StatusOK, "")
 	follow := func(on bool) {
 		c.Must(c.Mesh.Follow(t.Context(), "n2", "n1", on), c.Mesh.Follow(t.Context(), "n3", "n1", on))
 		if !on {
@@ -120,9 +119,8 @@ func TestGoingOnWithTheLastNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.cfg.Commit, c.cfg.Writers = config.CommitQuorum, config.WritersPrimary
-	c.startAll()
+	c.startWithPrimary()
 	c.selects(confirmers, "2")
-	c.answersWith("n1", "/primary", http.StatusOK, "")
 	c.Must(c.Mesh.Kill(t.Context(), "n2"), c.Mesh.Kill(t.Context(), "n1"))
 	const awaited = "commits that n1 acknowledged may exist only on n2"
 	c.answersWith("n3", "/writable", http.StatusServiceUnavailable, "n1 is down and n2 is down")

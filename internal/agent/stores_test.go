@@ -17,9 +17,8 @@ func storingCluster(t *testing.T) *cluster {
 	t.Helper()
 	c := newCluster(t, localpg.Options{Links: true, Schema: []string{"CREATE TABLE orders (id int PRIMARY KEY, note text); CREATE TABLE log (n int)"}}, nil)
 	c.cfg.Commit, c.cfg.Writers, c.cfg.Schema = config.CommitQuorum, config.WritersPrimary, config.Schema{Heal: config.HealSchema, Triggers: true}
-	c.startAll()
+	c.startWithPrimary()
 	c.selects("SELECT healer_ddl.active()", "true")
-	c.passes("n1", "/primary")
 	c.selects(receivers, "2", "n1")
 	return c
 }

@@ -26,7 +26,6 @@ func oneWriter(t *testing.T, opts localpg.Options) *cluster {
 	opts.Schema = append(opts.Schema, "CREATE SEQUENCE invoice")
 	c := newCluster(t, opts, nil)
 	c.cfg.Writers = config.WritersPrimary
-	c.cfg.Detection.EvidenceTTL = 5 * time.Second // no stall of the machine ends the lease
 	c.Exec("n1", "INSERT INTO account VALUES (1, 'counter')")
 	c.CaughtUp()
 	for _, n := range c.Mesh.Names() { // for the replica trigger, which writes
@@ -34,8 +33,7 @@ func oneWriter(t *testing.T, opts localpg.Options) *cluster {
 		c.Exec(n, "ALTER ROLE postgres SET default_transaction_read_only = off")
 		c.Exec(n, "GRANT ALL ON account, invoice TO app")
 	}
-	c.startAll()
-	c.passes("n1", "/primary")
+	c.startWithPrimary()
 	return c
 }
 
@@ -241,8 +239,7 @@ func TestStoppingPrimaryFinishesItsDeployment(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{}, nil)
 	c.cfg.Writers, c.cfg.Schema.Heal, c.cfg.Detection.EvidenceTTL = config.WritersPrimary, config.HealSchema, 5*time.Second
-	c.startAll()
-	c.passes("n1", "/primary")
+	c.startWithPrimary()
 	c.handOver("n1", "n2") // which waits until the agents know the schemas
 	c.Exec("n2", "CREATE TABLE plan AS SELECT generate_series(1, 10) AS id")
 	c.Must(c.stop("n2"))
