@@ -12,7 +12,7 @@ import (
 func (g *draw) refuse() (node, step string) {
 	node = g.others(g.nodes[0])[0]
 	g.add(Event{
-		At: g.soon(), For: 90 * time.Second, Until: string(events.NodeRejoined),
+		At: g.soon(), For: 3 * time.Minute, Until: string(events.NodeRejoined),
 		Fault: fault.Fault{Kind: fault.ApplyRefuse, Node: node, Peer: string(Primary)},
 	})
 	return node, "step " + string(pick(g, rebuildSteps()...))

@@ -10,5 +10,5 @@ tutorial: true
 savepoints: true
 afterwards: 1s
 schedule:
-  - {at: 500ms, for: 90s, until: node.rejoined, fault: apply_refuse, node: n3, peer: "@primary"}
+  - {at: 500ms, for: 3m, until: node.rejoined, fault: apply_refuse, node: n3, peer: "@primary"}
   - {after: step copy, for: 5s, fault: node_kill, node: "@primary"}

@@ -26,6 +26,11 @@ func (r *run) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if r.s.Tutorial {
+		if err := localcluster.Await(ctx, r.telling(r.firstServes)); err != nil {
+			return err
+		}
+	}
 	o := oneserver.Options{Port: port, Nodes: r.nodes(), Seed: r.s.Seed, OneWriter: r.s.Writers == "primary", Quorum: r.s.Commit == "quorum"}
 	o.Savepoints = r.s.Savepoints
 	if r.s.ListHosts {
@@ -33,6 +38,25 @@ func (r *run) follow(ctx context.Context) error {
 	}
 	r.followers, err = oneserver.Prepare(ctx, o)
 	return err
+}
+
+// firstServes hands the role to the first node, at which the plots aim. On a busy machine another may have been ready
+// for the election sooner.
+func (r *run) firstServes(ctx context.Context) error {
+	first := r.lab.Names()[0]
+	s, err := r.lab.Cluster().Status(ctx, first)
+	if err != nil {
+		return err
+	}
+	if s.Primary == nil || s.Primary.Node == "" {
+		return errors.New("there is no primary")
+	}
+	if s.Primary.Node != first {
+		if _, _, err := r.lab.Switchover(ctx, s.Primary.Node, first); err != nil {
+			return err
+		}
+	}
+	return r.lab.Healthy(ctx)
 }
 
 // place replaces the roles beside the primary by the nodes that have them now.

@@ -337,6 +337,9 @@ func writeResult(cmd *cobra.Command, output string, l report.Result) error {
 	if l.Commit != "" {
 		fmt.Fprintf(w, "  commit: %s; of %d acknowledged writes %d are lost\n", l.Commit, l.Acknowledged, l.Lost)
 	}
+	if len(l.Skipped) > 0 {
+		fmt.Fprintf(w, "  %d of its faults were not made\n", len(l.Skipped))
+	}
 	if len(l.Rebuilt) > 0 {
 		fmt.Fprintf(w, "  agents rebuilt %s\n", strings.Join(l.Rebuilt, ", "))
 	}

@@ -91,7 +91,7 @@ func (c *client) run(ctx context.Context) {
 // pause returns the time before the client's next transaction.
 func (c *client) pause() time.Duration {
 	if c.imports {
-		return time.Duration(c.sequence+1) * importPause
+		return min(time.Duration(c.sequence*c.sequence+1)*firstImport, slowestImports)
 	}
 	return pace
 }

@@ -11,9 +11,8 @@ import (
 // undone is the state of each draft that its client rolls back.
 const undone = "rolled back"
 
-// importPause is what each import adds to the pause before the next. Most faults come early, and a long run must not
-// fill the disks.
-const importPause = 250 * time.Millisecond
+// The pause before an import grows, because most faults come early, and every walsender has to decode each import.
+const firstImport, slowestImports = 250 * time.Millisecond, 10 * time.Second
 
 // batch is what a transaction rolls back: small rows, and then one with a value of that size.
 type batch struct {
