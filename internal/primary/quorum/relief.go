@@ -15,9 +15,8 @@ type Relief struct {
 	// Trial supposes that the node has stopped confirming. It shows beforehand whether commits would go on without it.
 	Trial bool
 
-	// stopped is set once the node has been seen to confirm nothing more.
-	stopped bool
-	// confirmed has, for each provider, an LSN after the last commit that the node can have confirmed.
+	// confirmed has, for each provider, an LSN after the last commit that the node can have confirmed. It is nil
+	// until the node has been seen to confirm nothing more.
 	confirmed map[string]topology.LSN
 }
 
@@ -31,18 +30,15 @@ func (r *Relief) Pending(obs topology.Observation, stored Stored) string {
 			return n.Name + " cannot be queried"
 		}
 		if !r.Trial && confirms(n, r.Node, obs) {
-			r.stopped = false
 			r.confirmed = nil
 			return fmt.Sprintf("%s still confirms the commits of %s", r.Node, n.Name)
 		}
 	}
-	if !r.stopped { // the nodes are not read at one instant, so only the next observation has the final LSNs
-		r.stopped = true
+	if r.confirmed == nil { // the nodes are not read at one instant, so only the next observation has the final LSNs
+		r.confirmed = map[string]topology.LSN{}
 		return r.Node + " may just have confirmed a commit"
 	}
-	if r.confirmed == nil {
-		r.confirmed = confirmedBy(r.Node, obs)
-	}
+	r.narrow(obs, stored)
 	for _, n := range obs.Nodes {
 		if behind := r.behind(n, obs, stored); len(behind) > 0 {
 			return fmt.Sprintf("%s has confirmed commits of %s that have not reached %s",
@@ -60,18 +56,19 @@ func confirms(n topology.NodeState, peer string, obs topology.Observation) bool 
 	return connected && Counts(n, peer, obs)
 }
 
-// confirmedBy returns the value for Relief.confirmed. Only its agent knows where a store ends, so the end of the
-// provider's WAL stands in for that.
-func confirmedBy(node string, obs topology.Observation) map[string]topology.LSN {
-	n, _ := obs.Node(node)
-	confirmed := map[string]topology.LSN{}
+// narrow lowers r.confirmed as far as an observation allows. Only its agent knows where a store ends once its receiver
+// is gone, so the end of the provider's WAL stands in for that, until the store's mark is gone too.
+func (r *Relief) narrow(obs topology.Observation, stored Stored) {
+	n, _ := obs.Node(r.Node)
 	for _, sub := range n.Subscriptions {
-		confirmed[sub.Provider] = sub.Progress
-		if provider, _ := obs.Node(sub.Provider); len(sub.Stores) > 0 {
-			confirmed[sub.Provider] = provider.Flushed
+		lsn := max(sub.Progress, stored[sub.Provider][term.ReceiverName(r.Node)])
+		if provider, _ := obs.Node(sub.Provider); len(sub.Stores) > 0 && !r.Trial {
+			lsn = provider.Flushed
+		}
+		if before, known := r.confirmed[sub.Provider]; !known || lsn < before {
+			r.confirmed[sub.Provider] = lsn
 		}
 	}
-	return confirmed
 }
 
 // behind returns the peers that may lack a confirmed commit of the provider; none if the rest make a quorum.

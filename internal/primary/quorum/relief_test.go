@@ -44,3 +44,30 @@ func TestRelief(t *testing.T) {
 		}
 	}
 }
+
+// Receivers wait at a transaction that their nodes may be unable to apply, so none reaches the end of the WAL.
+func TestReliefWhileAllReceiversWait(t *testing.T) {
+	obs := mesh(3, `ANY 1 ("n2_from_n1")`)
+	obs.Nodes[0].Flushed = 90
+	obs.Nodes[1].Subscriptions[0].Progress = 50
+	sub := &obs.Nodes[2].Subscriptions[0]
+	sub.Progress = 50
+	sub.Stores = []string{"mark"}
+	stored := quorum.Stored{"n1": {"healer_receiver_n2": 50, "healer_receiver_n3": 50}}
+	relieved := func(r *quorum.Relief) bool {
+		r.Pending(obs, stored)
+		return r.Pending(obs, stored) == ""
+	}
+
+	if !relieved(&quorum.Relief{Node: "n3", Trial: true}) {
+		t.Error("the trial fails")
+	}
+	relief := &quorum.Relief{Node: "n3"}
+	if relieved(relief) {
+		t.Error("the store is taken for applied while it has its mark")
+	}
+	sub.Stores = nil
+	if !relieved(relief) {
+		t.Error("the wait goes on although the store is applied")
+	}
+}
