@@ -83,7 +83,9 @@ func (s Survey) readReadmitRights(ctx context.Context, n topology.NodeState, int
 		}
 		link, _, err := s.Engine.LinkOf(ctx, n.Name, peer)
 		if err == nil {
-			link.Owner = journal.FirstOwner(link.Owner)
+			link.Owner, err = journal.OwnerOn(ctx, s.Servers[n.Name], link.Owner)
+		}
+		if err == nil {
 			err = s.Engine.MayJoin(ctx, n.Name, link, nil)
 		}
 		if f, refused := errors.AsType[*topology.Fault](err); refused && f.Code == "subscription_owner" {

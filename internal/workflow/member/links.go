@@ -96,7 +96,10 @@ func (r *run) link(ctx context.Context, from, to string) (engine.Link, error) {
 			out.ConnInfo, out.Publications, out.Owner, out.Options = l.ConnInfo, l.Publications, l.Owner, l.Options
 		}
 	}
-	out.Owner = journal.FirstOwner(out.Owner)
+	out.Owner, err = journal.OwnerOn(ctx, r.Servers[to], out.Owner)
+	if err != nil {
+		return out, err
+	}
 	if known && out.ConnInfo == "" && r.Fill.Connections[from] == "" {
 		return out, &topology.Fault{
 			Code: "conninfo_unreadable", Node: to, Err: fmt.Errorf("cannot find the connection string for subscriptions to %s, "+

@@ -10,10 +10,18 @@ import (
 	"healer/topology"
 )
 
-// FirstOwner returns the role that owned a subscription before Healer transferred it to a role whose apply workers may write on a
-// read-only node. New subscriptions are created for the original role, because a new server does not have the other one until
-// Mesh.Receive has run.
-func FirstOwner(owner string) string { return strings.TrimPrefix(owner, "healer_apply_") }
+// OwnerOn returns the role for which to create a subscription on a server, if others like it have that owner. Healer
+// transfers subscriptions to a role whose apply workers may write on a read-only node, and to the tables that a
+// superuser has made. A new server may lack that role until Mesh.Receive has run, and then gets the original owner.
+func OwnerOn(ctx context.Context, s *postgres.Server, owner string) (string, error) {
+	first, transferred := strings.CutPrefix(owner, "healer_apply_")
+	if !transferred {
+		return owner, nil
+	}
+	const sql = "SELECT to_jsonb(coalesce(min(rolname::text), $2)) FROM pg_roles WHERE rolname = $1 AND pg_has_role(oid, 'SET')"
+	err := s.JSON(ctx, &owner, sql, owner, first)
+	return owner, err
+}
 
 // MayInstall returns a fault if a node lacks the objects and Healer's role cannot install them.
 func MayInstall(ctx context.Context, s *postgres.Server) error {
@@ -92,10 +100,10 @@ func (m Mesh) Receive(ctx context.Context, n topology.NodeState, subscription st
 }
 
 // CanListTables reports whether a node's objects can give its tables to a subscription that was created with connect = false.
-// Those of earlier versions cannot, and the subscription would silently drop all rows.
-func CanListTables(ctx context.Context, s *postgres.Server) (bool, error) {
-	state, err := Read(ctx, s)
-	return state.Version == Version(), err
+// Those of the first version cannot, and the subscription would silently drop all rows.
+func CanListTables(ctx context.Context, s *postgres.Server) (can bool, err error) {
+	err = s.JSON(ctx, &can, "SELECT to_jsonb(to_regproc('healer_ddl.receive_tables') IS NOT NULL)")
+	return can, err
 }
 
 // ReceiveTables makes a disabled subscription, which already receives the journal, receive these tables too.

@@ -43,10 +43,7 @@ func TestClientsGainNoRights(t *testing.T) {
 	l.expect("n2", "SELECT relowner::regrole FROM pg_class WHERE relname = 't'", "app")
 	journaltest.Alike(l.Lab, "n1")
 
-	// The subscriptions' owner cannot become the superuser, so that one's statements are not recorded, and a record of it is refused.
-	l.Exec("n1", "CREATE TABLE of_superuser (id int)")
-	l.delivered()
-	l.expect("n2", "to_regclass('of_superuser') IS NULL", "true")
+	// The subscriptions' owner cannot become the superuser, so a record of that role is refused.
 	l.Exec("n1", `SELECT healer_ddl.emit('{"kind": "statement", "role": "postgres", "sql": "ALTER ROLE app SUPERUSER"}')`)
 	l.stopped("cannot SET ROLE")
 	l.expect("n2", "SELECT rolsuper FROM pg_roles WHERE rolname = 'app'", "false")

@@ -1,10 +1,13 @@
 -- The settings that decide what a statement means. The search path and standard_conforming_strings are noted by note_author(),
--- because Healer's functions have their own.
+-- because Healer's functions have their own. delegated says that the role is a superuser's stand_in().
 CREATE OR REPLACE FUNCTION healer_ddl.author() RETURNS jsonb LANGUAGE sql STABLE AS $$
-	SELECT jsonb_build_object('role', current_setting('healer_ddl.role'), 'settings',
-		jsonb_build_object('search_path', current_setting('healer_ddl.path'), 'standard_conforming_strings', current_setting('healer_ddl.conforming'))
+	SELECT jsonb_build_object('role', coalesce(stand_in::text, role), 'delegated', stand_in IS NOT NULL, 'settings',
+		jsonb_build_object('search_path', replace(current_setting('healer_ddl.path'), '"$user"', CASE WHEN stand_in IS NULL THEN '"$user"' ELSE quote_ident(role) END),
+			'standard_conforming_strings', current_setting('healer_ddl.conforming'))
 		|| jsonb_object_agg(name, current_setting(name)))
-	FROM unnest('{TimeZone,DateStyle,IntervalStyle,extra_float_digits,bytea_output,lc_monetary,xmloption,array_nulls,transform_null_equals,default_table_access_method}'::text[]) name
+	FROM current_setting('healer_ddl.role') role, healer_ddl.stand_in(role) stand_in,
+		unnest('{TimeZone,DateStyle,IntervalStyle,extra_float_digits,bytea_output,lc_monetary,xmloption,array_nulls,transform_null_equals,default_table_access_method}'::text[]) name
+	GROUP BY role, stand_in
 $$;
 
 -- Runs a statement as a role, and returns its rows if it is a query. After SET ROLE, the statement could get the caller's rights
@@ -18,6 +21,7 @@ DECLARE
 	once text := format('healer_ddl.%I', 'run_' || pg_current_xact_id());
 	made regprocedure;
 BEGIN
+	LOCK healer_ddl.skipped IN ROW SHARE MODE; -- see hide_ordinary_objects()
 	EXECUTE format($made$
 		CREATE FUNCTION %1$s(statement text, settings jsonb, query boolean) RETURNS SETOF text LANGUAGE plpgsql SECURITY DEFINER
 		SET search_path = pg_catalog, pg_temp AS 'BEGIN

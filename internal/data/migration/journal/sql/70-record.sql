@@ -27,8 +27,10 @@ BEGIN
 		AND NOT pg_replication_origin_session_is_setup() AND EXISTS (SELECT FROM healer_ddl.subscriptions());
 END $$;
 
--- Whether the running statement is recorded. What is not is left to the agents, which compare the catalogs.
-CREATE OR REPLACE FUNCTION healer_ddl.recorded(s healer_ddl.statement, tag text) RETURNS boolean LANGUAGE plpgsql AS $$
+-- Whether the running statement is recorded. What is not is left to the agents, which compare the catalogs. finished says
+-- that it has made its objects.
+DROP FUNCTION IF EXISTS healer_ddl.recorded(healer_ddl.statement, text);
+CREATE OR REPLACE FUNCTION healer_ddl.recorded(s healer_ddl.statement, tag text, finished boolean) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
 	IF NOT coalesce(nullif(current_setting('healer.record_ddl', true), ''), 'on')::boolean OR tag ~ ' (PUBLICATION|SUBSCRIPTION)$|^REINDEX' THEN
 		RETURN false;
@@ -36,6 +38,8 @@ BEGIN
 		RAISE NOTICE 'healer: this % is not replicated in order with the rows', tag USING
 			DETAIL = format('Its record could stop the readers of the slots %s.', healer_ddl.settings() -> 'withheld'), HINT = 'healer doctor says how to prepare them.';
 		RETURN false;
+	ELSIF healer_ddl.stand_in(current_setting('healer_ddl.role')) IS NOT NULL THEN
+		RETURN healer_ddl.delegate(s, tag, finished);
 	ELSIF NOT healer_ddl.may_become(current_setting('healer_ddl.role')) THEN
 		RAISE NOTICE 'healer: this % is not replicated in order with the rows', tag USING
 			DETAIL = format('The owner of the subscriptions cannot SET ROLE to %I.', current_setting('healer_ddl.role')),
@@ -115,7 +119,7 @@ BEGIN
 			regexp_replace(s.sql, before || regexp_replace(name, '(\W)', '\\\1', 'g'), '', 'i'));
 	END IF;
 	BEGIN
-		PERFORM healer_ddl.run(author ->> 'role', trial || ' WITH NO DATA', author -> 'settings');
+		PERFORM healer_ddl.run(current_setting('healer_ddl.role'), trial || ' WITH NO DATA', author -> 'settings');
 	EXCEPTION WHEN OTHERS THEN
 		RETURN false; -- the command itself will fail in the same way, unless it has parameters
 	END;
@@ -142,7 +146,10 @@ DECLARE
 	state jsonb;
 	nests boolean := TG_TAG IN ('CREATE EXTENSION', 'ALTER EXTENSION', 'REFRESH MATERIALIZED VIEW');
 BEGIN
-	IF TG_TAG = 'CREATE TABLE AS' THEN
+	IF TG_TAG IN ('CREATE FUNCTION', 'CREATE PROCEDURE', 'CREATE AGGREGATE', 'CREATE VIEW') THEN
+		PERFORM set_config('healer_ddl.oid', healer_ddl.next_oid()::text, true);
+		RETURN;
+	ELSIF TG_TAG = 'CREATE TABLE AS' THEN
 		GET DIAGNOSTICS context = PG_CONTEXT;
 		IF healer_ddl.all_temporary(context) AND healer_ddl.text_around(context) COLLATE "C" ~* '\mcreate\M' AND strpos(context, E'\nSQL function') = 0 THEN
 			RETURN;
@@ -154,14 +161,14 @@ BEGIN
 		IF TG_TAG = 'ALTER TABLE' THEN
 			state := healer_ddl.shape(healer_ddl.resolve(healer_ddl.name_after(s.code, '^alter table ?(?:if exists ?)?(?:only\M ?)?'), healer_ddl.author()));
 			PERFORM healer_ddl.make_way(s.code, to_regclass(state ->> 'name'), current_setting('healer_ddl.role'));
-			IF s.code ~* '\mset unlogged\M' AND healer_ddl.recorded(s, TG_TAG) THEN
+			IF s.code ~* '\mset unlogged\M' AND healer_ddl.recorded(s, TG_TAG, false) THEN
 				PERFORM healer_ddl.unpublish(to_regclass(state ->> 'name'), current_setting('healer_ddl.role'));
 			END IF;
 		ELSIF nests THEN -- before the rows that the script of an extension inserts
-			IF TG_TAG ~ 'EXTENSION' AND healer_ddl.recorded(s, TG_TAG) THEN
+			IF TG_TAG ~ 'EXTENSION' AND healer_ddl.recorded(s, TG_TAG, false) THEN
 				PERFORM healer_ddl.record_statement(s.sql, '{"script": "begin"}');
 			END IF;
-		ELSIF s.sql IS NOT NULL AND s.code !~* '(^create|\minto) (global |local )?temp(orary)? ' AND healer_ddl.publishes_unnamed() AND healer_ddl.recorded(s, TG_TAG) THEN
+		ELSIF s.sql IS NOT NULL AND s.code !~* '(^create|\minto) (global |local )?temp(orary)? ' AND healer_ddl.publishes_unnamed() AND healer_ddl.recorded(s, TG_TAG, false) THEN
 			state := to_jsonb(healer_ddl.announce_table(s, TG_TAG));
 		END IF;
 		PERFORM healer_ddl.descend(-1), set_config('healer_ddl.state', coalesce(state, 'null')::text, true);
@@ -201,7 +208,7 @@ BEGIN
 	IF TG_TAG ~ '^DROP (TABLE|INDEX|SEQUENCE|VIEW|MATERIALIZED VIEW)$' AND s.sql IS NOT NULL THEN
 		s.sql := format('%s IF EXISTS %s%s', TG_TAG, names, CASE WHEN s.code ~* '\mcascade$' THEN ' CASCADE' END);
 	END IF;
-	IF healer_ddl.recorded(s, TG_TAG) THEN
+	IF healer_ddl.recorded(s, TG_TAG, false) THEN
 		PERFORM healer_ddl.record_statement(s.sql, jsonb_build_object('late', healer_ddl.horizon()));
 		PERFORM healer_ddl.descend(1);
 		shown := healer_ddl.hide_commands();
@@ -338,7 +345,7 @@ BEGIN
 		array_agg(objid::regclass) FILTER (WHERE command_tag = 'CREATE TABLE') AS tables,
 		array_agg(objid) FILTER (WHERE command_tag = 'CREATE SEQUENCE') AS sequences
 	INTO c FROM pg_event_trigger_ddl_commands() HAVING tag ~ 'EXTENSION' OR bool_or(classid IS NULL OR NOT healer_ddl.stays(classid, objid, objsubid));
-	IF NOT FOUND OR NOT healer_ddl.recorded(s, tag) THEN
+	IF NOT FOUND OR NOT healer_ddl.recorded(s, tag, true) THEN
 		RETURN;
 	ELSIF tag ~ 'EXTENSION' THEN
 		PERFORM healer_ddl.record_extension_tables(c.object);
@@ -373,6 +380,7 @@ BEGIN
 	END IF;
 	IF NOT (SELECT rolsuper FROM pg_roles WHERE rolname = current_setting('healer_ddl.role')) THEN
 		PERFORM healer_ddl.protect_journal();
+		LOCK healer_ddl.skipped IN ROW SHARE MODE; -- see hide_ordinary_objects()
 	END IF;
 	IF TG_TAG IN ('CREATE EXTENSION', 'ALTER EXTENSION', 'REFRESH MATERIALIZED VIEW') THEN
 		PERFORM healer_ddl.descend(-1);
@@ -386,7 +394,7 @@ BEGIN
 		shown := healer_ddl.hide_commands();
 		PERFORM healer_ddl.record_end(s, TG_TAG);
 		PERFORM healer_ddl.show_commands(shown), healer_ddl.descend(-1);
-	ELSIF TG_TAG = 'DROP OWNED' AND healer_ddl.recorded(s, TG_TAG) THEN -- at_drop() has not fired if it only revokes, and it may run twice
+	ELSIF TG_TAG = 'DROP OWNED' AND healer_ddl.recorded(s, TG_TAG, false) THEN -- at_drop() has not fired if it only revokes, and it may run twice
 		PERFORM healer_ddl.record_statement(s.sql);
 	END IF;
 END $$;

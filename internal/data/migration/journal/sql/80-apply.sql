@@ -43,12 +43,14 @@ $$;
 
 -- Runs the statement of a record, and reports whether it has. A node may have the change already, because somebody has made it there
 -- too, or may lack an object that only the author had. That is passed over unless rows depend on it; the agents compare the outcome.
+-- So is what a superuser's stand-in may not do.
 -- PostgreSQL cancels an autovacuum that holds the lock only after deadlock_timeout, so that is the shorter one.
 CREATE OR REPLACE FUNCTION healer_ddl.apply_statement(r jsonb) RETURNS boolean LANGUAGE plpgsql SET lock_timeout = '250ms' SET deadlock_timeout = '100ms' AS $$
 DECLARE
 	sql text := r ->> 'sql';
 	rel regclass := to_regclass(r ->> 'table');
 	had oid[] := CASE WHEN r ? 'late' AND NOT r ? 'table' THEN healer_ddl.replicated_tables() END;
+	delegated boolean := r @> '{"delegated": true}';
 	unfilled boolean := false;
 	written numeric := healer_ddl.catalog_writes();
 BEGIN
@@ -71,7 +73,11 @@ BEGIN
 			PERFORM healer_ddl.clear_unlogged(oid, r ->> 'role') FROM pg_class
 			WHERE r ? 'logged' AND oid = to_regclass(r #>> '{new,0}') AND pg_has_role(r ->> 'role', relowner, 'USAGE');
 			PERFORM healer_ddl.reassign_owned(r) WHERE r ? 'owners';
-			PERFORM healer_ddl.run(r ->> 'role', sql, coalesce(r -> 'settings', '{}'));
+			IF delegated AND healer_ddl.needs_superuser(r) THEN
+				PERFORM healer_ddl.run_extension(sql, r #>> '{settings,search_path}');
+			ELSE
+				PERFORM healer_ddl.run(r ->> 'role', sql, coalesce(r -> 'settings', '{}'));
+			END IF;
 			PERFORM healer_ddl.forget_unlogged(rel, r ->> 'role') WHERE r ? 'unlogged';
 			PERFORM healer_ddl.name_indexes(r) WHERE r ? 'indexes';
 			PERFORM healer_ddl.watch_backfills(oid, ARRAY(SELECT jsonb_array_elements_text(r -> 'added')))
@@ -89,14 +95,18 @@ BEGIN
 					RAISE;
 				END IF;
 				PERFORM pg_sleep(0.25);
-			WHEN insufficient_privilege THEN -- a concurrent refresh needs temporary tables, which the role may not make here
-				IF sql !~* '^refresh\s+materialized\s+view\s+concurrently\M' THEN
+			WHEN insufficient_privilege THEN
+				IF sql ~* '^refresh\s+materialized\s+view\s+concurrently\M' THEN -- it needs temporary tables, which the role may not make here
+					sql := regexp_replace(sql, '\mconcurrently\M', '', 'i');
+				ELSIF delegated AND healer_ddl.has_outcome(r) THEN
+					RAISE WARNING 'healer: a schema change of a superuser is passed over: %', SQLERRM USING DETAIL = left(sql, 1000);
+					RETURN false;
+				ELSE
 					RAISE;
 				END IF;
-				sql := regexp_replace(sql, '\mconcurrently\M', '', 'i');
 			WHEN duplicate_table OR duplicate_column OR duplicate_object OR duplicate_function OR duplicate_schema OR invalid_table_definition
 				OR undefined_table OR undefined_column OR undefined_object OR undefined_function OR invalid_schema_name THEN
-				IF NOT healer_ddl.has_outcome(r) OR SQLSTATE = '42704' AND healer_ddl.lacks_role(r, SQLERRM) THEN
+				IF NOT healer_ddl.has_outcome(r) OR SQLSTATE = '42704' AND healer_ddl.lacks_role(r, SQLERRM) AND NOT delegated THEN
 					RAISE;
 				END IF;
 				RAISE WARNING 'healer: a schema change of another node is passed over: %', SQLERRM USING DETAIL = left(sql, 1000);
@@ -147,6 +157,9 @@ BEGIN
 	END IF;
 	PERFORM healer_ddl.end_filling();
 	PERFORM healer_ddl.provide_roles(r) WHERE r ? 'roles';
+	IF r @> '{"delegated": true}' THEN -- the subscriptions may have another owner here
+		r := r || jsonb_build_object('role', coalesce(healer_ddl.stand_in(current_user)::text, r ->> 'role'));
+	END IF;
 	loans := healer_ddl.lend_rights(r) WHERE r ->> 'kind' <> 'rows';
 	IF r ->> 'kind' = 'rows' THEN
 		INSERT INTO healer_ddl.staged VALUES (r -> 'rows');

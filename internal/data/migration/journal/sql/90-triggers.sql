@@ -31,7 +31,8 @@ EXECUTE format('GRANT EXECUTE ON FUNCTION healer_ddl.state, healer_ddl.exempt_wo
 -- Triggers fire in the order of their names. These come before the application's, whose own commands may build on the recorded one.
 -- They fire ALWAYS, because migrations set session_replication_role to get past foreign keys.
 FOR name, event IN VALUES
-	('start', $$ddl_command_start WHEN TAG IN ('ALTER TABLE', 'CREATE TABLE AS', 'SELECT INTO', 'CREATE EXTENSION', 'ALTER EXTENSION', 'REFRESH MATERIALIZED VIEW')$$),
+	('start', $$ddl_command_start WHEN TAG IN ('ALTER TABLE', 'CREATE TABLE AS', 'SELECT INTO', 'CREATE EXTENSION', 'ALTER EXTENSION', 'REFRESH MATERIALIZED VIEW',
+		'CREATE FUNCTION', 'CREATE PROCEDURE', 'CREATE AGGREGATE', 'CREATE VIEW')$$),
 	('drop', 'sql_drop'), ('end', 'ddl_command_end')
 LOOP
 	EXECUTE format('CREATE EVENT TRIGGER _healer_ddl_%1$s_1 ON %2$s EXECUTE FUNCTION healer_ddl.note_author(); ALTER EVENT TRIGGER _healer_ddl_%1$s_1 ENABLE ALWAYS;
