@@ -128,7 +128,7 @@ func (r *reception) run(ctx context.Context, conn *pgconn.PgConn) error {
 	primary := r.Servers[r.sub.Provider]
 	near := primary.RoundTrip() <= time.Millisecond
 	opts := wal.StreamOptions{Node: r.sub.Provider, Slot: term.ReceiverName(r.Node), Publications: r.sub.Publications}
-	return wal.Confirm(ctx, conn, primary, opts, near, r.to)
+	return wal.Confirm(ctx, conn, primary, opts, near, r.gated(ctx))
 }
 
 // node is the state of the subscription. Its progress is on disk.

@@ -76,12 +76,8 @@ func publicationsOf(command string) (names []string) {
 	if option == nil {
 		return nil
 	}
-	for _, name := range identifier.FindAllStringSubmatch(strings.ReplaceAll(option[1], "''", "'"), -1) {
-		if strings.HasPrefix(name[0], `"`) {
-			names = append(names, strings.ReplaceAll(name[1], `""`, `"`))
-		} else {
-			names = append(names, strings.ToLower(name[0]))
-		}
+	for _, name := range identifier.FindAllString(strings.ReplaceAll(option[1], "''", "'"), -1) {
+		names = append(names, unquoted(name))
 	}
 	return names
 }

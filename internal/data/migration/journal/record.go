@@ -26,6 +26,12 @@ type Record struct {
 	Sequence string `json:"sequence"`
 	// Converted maps the columns whose values the statement converts to their previous types.
 	Converted map[string]string `json:"converted"`
+	// Columns has the types of the columns that it makes or changes, and New the tables that it adds to the mesh.
+	Columns map[string]string `json:"columns"`
+	New     []string          `json:"new"`
+	// Script is set if it runs the script of an extension, and Delegated if an ordinary role runs it for a superuser.
+	Script    string `json:"script"`
+	Delegated bool   `json:"delegated"`
 }
 
 // ParseRecord decodes the columns of a journal row. Fields that cannot be decoded stay empty, because the ID is enough to skip a
