@@ -211,6 +211,7 @@ func degrades(code string) bool {
 	return slices.Contains([]string{
 		topology.FindingLinkMissing, topology.FindingLinkUnknown, topology.FindingUnproven, "transactions_discarded", "clock",
 		"schema_differs", "table_unpublished", "roles_differ", "large_objects", "not_reproducible", "late_rows",
+		"ddl_unrecorded",
 	}, code)
 }
 

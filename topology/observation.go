@@ -252,7 +252,8 @@ type Quorum struct {
 	Since LSN `json:"since,omitzero"`
 	// Waived is set if an operator has since allowed the node to commit without the quorum.
 	Waived bool `json:"waived,omitempty"`
-	// MissedTables is set if one of the Members did not receive all tables. It confirms commits without their rows of those.
+	// MissedTables is set if one of the Members did not receive all tables, or may not have because the node failed to
+	// record its schema changes. It confirms commits without their rows of those.
 	MissedTables bool `json:"missed_tables,omitempty"`
 }
 

@@ -39,6 +39,9 @@ type facts struct {
 	collations  map[string][]health.CollationMismatch
 	unreceived  []subtables.Unreceived
 	discarded   []subtables.Discarded
+	// unrecorded says why a node does not record its schema changes. The status shows that from recordingDue on.
+	unrecorded   map[string][]health.Finding
+	recordingDue time.Time
 
 	// unreceivedAgain is when to read unreceived again even if no catalog has changed. It is zero if the last check found no
 	// problem. Only readUnreceived uses it.
@@ -60,9 +63,9 @@ func (f *facts) of(w planner.World) health.Facts {
 	}
 	return health.Facts{
 		World: w, Config: *f.survey.Config, Tolerated: tolerated, Clocks: f.clocks, Collations: maps.Clone(f.collations), Unreceived: f.unreceived,
-		Discarded: f.discarded,
-		Watched:   f.shared.byNode(),
-		Schemas:   f.schemas.Lasting(w.Now),
+		Discarded: f.discarded, Unrecorded: f.overdueRecording(w.Now),
+		Watched: f.shared.byNode(),
+		Schemas: f.schemas.Lasting(w.Now),
 	}
 }
 

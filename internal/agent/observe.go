@@ -42,6 +42,9 @@ func (o *observer) start(ctx context.Context, ownChanged func()) {
 	}
 	for _, node := range o.cfg.Names() {
 		o.background.Go(func() { o.facts.watchCollations(ctx, o.view, node) })
+		if o.cfg.Schema.Triggers {
+			o.background.Go(func() { o.facts.watchRecording(ctx, o.view, node) })
+		}
 	}
 }
 

@@ -90,7 +90,8 @@ func (o *observer) learn(w planner.World) {
 				}
 				known.Quorum = quorum.Remember(o.memory.node(n.Name).Quorum, n, w.Observation)
 				known.Quorum.Waived = known.Quorum.Needed > 0 && w.Orders.QuorumWaived
-				known.Quorum.MissedTables = o.facts.missTablesOf(n.Name, known.Quorum.Members)
+				known.Quorum.MissedTables = o.facts.missTablesOf(n.Name, known.Quorum.Members) ||
+					known.Quorum.Needed > 0 && o.facts.failsToRecord(n.Name)
 				o.memory.learn(n.Name, known)
 				o.memory.ends.read(n, w.Now)
 			}

@@ -26,6 +26,8 @@ type Facts struct {
 	Unreceived []subtables.Unreceived
 	// Schemas has the schema problems. For the status, it has only those that are new and have persisted.
 	Schemas drift.Report
+	// Unrecorded says why a node does not record its schema changes, by node.
+	Unrecorded map[string][]Finding
 	// Watched has the findings of each node's agent from watching over time.
 	Watched map[string][]topology.Finding
 	// Discarded are the transactions that Spock has discarded. They are listed until their rows are found equal.

@@ -6,6 +6,7 @@ import (
 
 	"healer/config"
 	"healer/internal/data/migration/journal"
+	"healer/planner"
 	"healer/topology"
 )
 
@@ -84,7 +85,7 @@ func triggers(f Facts, n topology.NodeState) []Finding {
 // outsideReaders says what a reader outside the mesh needs before a migration is recorded, or before it subscribes.
 func outsideReaders(f Facts, n topology.NodeState) (found []Finding) {
 	server, listed := f.Servers[n.Name], f.Config.Schema.OutsideReaders
-	slots := slices.DeleteFunc(slices.Clone(server.Readers.Exposed), func(slot string) bool { return slices.Contains(listed, slot) })
+	slots := server.unprepared(listed)
 	if len(slots) > 0 {
 		found = append(found, Finding{
 			Node: n.Name, Code: "outside_reader", Severity: Warning,
@@ -102,6 +103,49 @@ func outsideReaders(f Facts, n topology.NodeState) (found []Finding) {
 		})
 	}
 	return found
+}
+
+// unprepared returns the slots whose readers a record could stop.
+func (s Server) unprepared(prepared []string) []string {
+	return slices.DeleteFunc(slices.Clone(s.Readers.Exposed), func(slot string) bool { return slices.Contains(prepared, slot) })
+}
+
+// Unrecorded returns why a node does not record its schema changes. Outdated triggers do record.
+func (s Server) Unrecorded(node string, obs topology.Observation, prepared []string) []Finding {
+	if s.Journal == nil || len(obs.Nodes) < 2 {
+		return nil
+	}
+	slots := s.Journal.Settings.Withheld
+	if len(slots) == 0 {
+		slots = s.unprepared(prepared) // the acting agent is about to withhold the records
+	}
+	var why string
+	switch {
+	case !journal.Recordable(obs.Nodes):
+		why = "a node's release of PostgreSQL cannot apply them"
+	case !s.Journal.Installed():
+		why = "the event triggers are not installed for Healer's role"
+	case s.Journal.Disabled:
+		why = "an event trigger is disabled or dropped"
+	case len(slots) > 0:
+		why = "that could stop the readers of the slots " + strings.Join(slots, ", ")
+	case !s.Journal.Records():
+		why = "agents have not switched the event triggers on"
+	default:
+		return nil
+	}
+	return []Finding{{
+		Node: node, Code: "ddl_unrecorded", Severity: Warning, Remedy: "healer doctor",
+		Detail: "migrations are not recorded, because " + why + "; a crash can lose one, with the rows of its new tables",
+	}}
+}
+
+// unrecorded leaves out the modes in which agents switch no recording on, and a node that has yet to get its links.
+func unrecorded(f Facts, n topology.NodeState) []Finding {
+	if f.Orders.Policy.Mode != planner.ModeAuto || f.Observation.Rebuilding(n.Name) {
+		return nil
+	}
+	return f.Unrecorded[n.Name]
 }
 
 // allHaveTriggers reports whether all nodes have the event triggers. If not, another finding explains why no node records.

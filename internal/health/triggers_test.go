@@ -37,3 +37,28 @@ func TestReleaseThatForgetsTheOrigin(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryCauseOfUnrecordedDDL(t *testing.T) {
+	t.Parallel()
+	for want, change := range map[string]func(*Server, *topology.NodeState){
+		"":                  func(s *Server, _ *topology.NodeState) { s.Readers.Exposed = []string{"prepared"} },
+		"release":           func(_ *Server, peer *topology.NodeState) { peer.Version = 170004 },
+		"not installed":     func(s *Server, _ *topology.NodeState) { s.Journal = &journal.State{} },
+		"disabled":          func(s *Server, _ *topology.NodeState) { s.Journal.Disabled = true },
+		"slots n2/cdc":      func(s *Server, _ *topology.NodeState) { s.Journal.Settings.Withheld = []string{"n2/cdc"} },
+		"slots new":         func(s *Server, _ *topology.NodeState) { s.Readers.Exposed = []string{"new"} },
+		"have not switched": func(s *Server, _ *topology.NodeState) { s.Journal.Settings.Record = false },
+	} {
+		s := Server{Journal: &journal.State{Version: "older", Subscriptions: []string{"s"}}}
+		s.Journal.Settings.Record = true
+		obs := topology.Observation{Nodes: []topology.NodeState{{Name: "n1"}, {Name: "n2"}}}
+		change(&s, &obs.Nodes[1])
+		got := ""
+		for _, f := range s.Unrecorded("n1", obs, []string{"prepared"}) {
+			got += f.Detail
+		}
+		if (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -70,6 +70,17 @@ func (s Survey) readJournal(ctx context.Context, n topology.NodeState, obs topol
 	return err
 }
 
+// Unrecorded returns why a node does not record its schema changes, if the configuration asks for that.
+func (s Survey) Unrecorded(ctx context.Context, n topology.NodeState, obs topology.Observation) ([]health.Finding, error) {
+	ctx, cancel := context.WithTimeout(ctx, readLimit)
+	defer cancel()
+	var server health.Server
+	if err := s.readJournal(ctx, n, obs, &server); err != nil {
+		return nil, err
+	}
+	return server.Unrecorded(n.Name, obs, s.Config.Schema.OutsideReaders), nil
+}
+
 // readReadmitRights asks what a readmission asks of each survivor, where agents readmit.
 func (s Survey) readReadmitRights(ctx context.Context, n topology.NodeState, into *health.Server) error {
 	if s.Config.Recovery.Readmit != config.ReadmitByAgents || n.Engine != "" {
