@@ -50,7 +50,7 @@ func (g *draw) rebuildOfConfirmer() {
 			{Kind: fault.LinkCut, Link: fault.Replication, Node: primary, Peer: other},
 			{Kind: fault.LinkCut, Link: fault.SQL, Node: other, Peer: primary},
 		} {
-			g.add(Event{After: string(events.RecoveryFailed), At: 12 * time.Second, For: 12 * time.Second, Fault: f})
+			g.add(Event{After: string(events.RecoveryFailed), For: 20 * time.Second, Fault: f})
 		}
 	}
 	g.loseSource(step)
