@@ -86,10 +86,17 @@ func (r *Run) replaceTailMarks(ctx context.Context, node string, removed []tailM
 	return err
 }
 
-// forgetTails removes the tail marks after a comparison, provided that it included all nodes. No node then has
-// a tail left to pass.
+// tailsPassed reports whether no node has a tail left to pass after a comparison of these. One that is being rebuilt
+// needs no mark, because it begins at its source's progress, and no comparison follows that would remove them.
+func tailsPassed(compared []string, obs topology.Observation) bool {
+	return !slices.ContainsFunc(obs.Names(), func(node string) bool {
+		return !slices.Contains(compared, node) && !obs.Barred(node, topology.BarRebuild)
+	})
+}
+
+// forgetTails removes the tail marks after a comparison, unless a node may still need them.
 func (r *Run) forgetTails(ctx context.Context, nodes []string, obs topology.Observation) error {
-	if r.Terms == nil || slices.ContainsFunc(obs.Nodes, func(n topology.NodeState) bool { return !slices.Contains(nodes, n.Name) }) {
+	if r.Terms == nil || !tailsPassed(nodes, obs) {
 		return nil
 	}
 	for _, node := range nodes {
