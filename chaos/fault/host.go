@@ -95,7 +95,7 @@ func disableOnError(ctx context.Context, w World, f Fault, a *Active) error {
 func subscriptionDrop(ctx context.Context, w World, f Fault, a *Active) error {
 	db, name := w.SQL(f.Node), w.Subscription(f.Node, f.Peer)
 	// Its definition, as the statement that creates it again.
-	made, err := texts(ctx, db, `select format('create subscription %I connection %L publication %s with (origin = %s, copy_data = false, create_slot = false, enabled = false, slot_name = %L)',
+	made, err := texts(ctx, db, `select format('create subscription %I connection %L publication %s with (origin = %s, streaming = off, copy_data = false, create_slot = false, enabled = false, slot_name = %L)',
 		subname, subconninfo, (select string_agg(quote_ident(p), ', ') from unnest(subpublications) p), suborigin, subslotname)
 		from pg_subscription s where subenabled and subname = `+quote(name)+`
 			and not exists (select from pg_replication_origin o where o.roname like 'healer:fence:%:' || s.oid || ':%')`)
