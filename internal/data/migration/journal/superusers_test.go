@@ -138,3 +138,22 @@ func TestScriptsOfExtensionsRunNoOtherCode(t *testing.T) {
 	l.forge("CREATE EXTENSION generous")
 	l.expect("n2", "to_regproc('sudo') IS NULL", "true")
 }
+
+func TestSuperusersDefaultPrivilegesFollow(t *testing.T) {
+	t.Parallel()
+	l := administered(t)
+	l.migrate(
+		`ALTER DEFAULT PRIVILEGES GRANT SELECT, INSERT ON TABLES TO reader WITH GRANT OPTION;
+		ALTER DEFAULT PRIVILEGES GRANT USAGE ON SEQUENCES TO reader;
+		ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC`,
+		"CREATE TABLE made (id serial PRIMARY KEY); CREATE TABLE filled AS SELECT 1 AS n",
+		"CREATE FUNCTION closed(int) RETURNS int LANGUAGE sql AS 'SELECT 1'",
+	)
+	for _, node := range l.Mesh.Names() {
+		l.expect(node, "has_table_privilege('reader', 'made', 'INSERT WITH GRANT OPTION')", "true")
+		l.expect(node, "has_table_privilege('reader', 'made', 'DELETE')", "false")
+		l.expect(node, "has_table_privilege('reader', 'filled', 'SELECT')", "true")
+		l.expect(node, "has_sequence_privilege('reader', 'made_id_seq', 'USAGE')", "true")
+		l.expect(node, "has_function_privilege('reader', 'closed(int)', 'EXECUTE')", "false")
+	}
+}

@@ -357,6 +357,7 @@ BEGIN
 	ELSE
 		PERFORM healer_ddl.record_command(s, tag, c.rel, c.tables);
 	END IF;
+	PERFORM healer_ddl.record_privileges(author) WHERE tag ~ '^(CREATE|SELECT) ' AND author @> '{"delegated": true}';
 	PERFORM healer_ddl.pin_search_paths(author) WHERE tag ~ '^(CREATE|ALTER) (TABLE|DOMAIN|INDEX|FUNCTION)$';
 	INSERT INTO healer_ddl.pending SELECT 'sequence', unnest(c.sequences);
 END $$;

@@ -120,6 +120,27 @@ BEGIN
 	RETURN true;
 END $$;
 
+-- The superuser's default privileges do not apply to what a stand-in creates, so their outcome is recorded.
+CREATE OR REPLACE FUNCTION healer_ddl.record_privileges(author jsonb) RETURNS void LANGUAGE plpgsql SET jit = off AS $$
+DECLARE
+	o record;
+BEGIN
+	FOR o IN
+		SELECT DISTINCT kind || ' ' || object_identity AS name, acl::text FROM pg_event_trigger_ddl_commands(), LATERAL (
+			SELECT tableoid, CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, relacl, relowner FROM pg_class WHERE oid = objid
+			UNION ALL SELECT tableoid, 'ROUTINE', proacl, proowner FROM pg_proc WHERE oid = objid
+			UNION ALL SELECT tableoid, 'TYPE', typacl, typowner FROM pg_type WHERE oid = objid
+			UNION ALL SELECT tableoid, 'SCHEMA', nspacl, nspowner FROM pg_namespace WHERE oid = objid) made(class, kind, acl, owner)
+		WHERE class = classid AND cardinality(acl) > 0 AND pg_get_userbyid(owner) = author ->> 'role'
+	LOOP
+		PERFORM healer_ddl.record_statement(format('REVOKE ALL ON %s FROM PUBLIC', o.name), author);
+		PERFORM healer_ddl.record_statement(format('GRANT %s ON %s TO %s %s', string_agg(privilege_type, ', '), o.name,
+			coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'), CASE WHEN is_grantable THEN 'WITH GRANT OPTION' END), author)
+		FROM aclexplode(o.acl::aclitem[]) WHERE grantee <> grantor AND pg_get_userbyid(grantor) = author ->> 'role'
+		GROUP BY grantee, is_grantable;
+	END LOOP;
+END $$;
+
 -- Whether a superuser's running statement is recorded for its stand-in. A follower hands its new objects over too, so that they have
 -- the same owner everywhere if the statement is run on each node.
 CREATE OR REPLACE FUNCTION healer_ddl.delegate(s healer_ddl.statement, tag text, finished boolean) RETURNS boolean LANGUAGE plpgsql AS $$
