@@ -2,10 +2,12 @@ package agent_test
 
 import (
 	"errors"
+	"strings"
 	"syscall"
 	"testing"
 
 	"healer/api"
+	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
 
@@ -72,4 +74,16 @@ func TestNodeKeepsWhatOnlyItHasConfirmed(t *testing.T) {
 	if next := c.oneOf("n2", "n3"); c.Text(next, "SELECT sum(id)::text FROM paid") != "3" {
 		t.Errorf("%s serves without an acknowledged commit", next)
 	}
+}
+
+func TestPrimaryIsNotRebuilt(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := oneWriter(t, localpg.Options{})
+	code, said := c.command("node", "rebuild", "n1", "--force", "--wipe", "--yes")
+	if code == 0 || !strings.Contains(said, "healer switchover --to n2") {
+		t.Errorf("exit code %d: %s", code, said)
+	}
+	c.selects("SELECT count(*) FROM pg_subscription WHERE subenabled", "2")
+	c.writesOn("n1", 0)
 }

@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -18,6 +19,21 @@ import (
 
 // reliefLimit is how long the other nodes get for that. It is short, because commits wait for them meanwhile.
 const reliefLimit, reliefPoll = 15 * time.Second, 100 * time.Millisecond
+
+// notThePrimary refuses the only writer, which may have commits that no other node has applied yet.
+func (r *filling) notThePrimary(context.Context) error {
+	if r.Config.Writers != config.WritersPrimary || r.keptOut(r.seen) {
+		return nil
+	}
+	sameServer := len(r.target().Terms) > 0
+	if !sameServer || !slices.Contains(term.Latest(r.seen), r.node) {
+		return nil
+	}
+	return &topology.Fault{
+		Code: "not_empty", Node: r.node, Hint: "first move the role: healer switchover --to " + r.source,
+		Err: errors.New("this node is the primary, so a rebuild could destroy commits that only it has"),
+	}
+}
 
 // stopConfirming disables the node's subscriptions, which ends its receiver too.
 func (r *filling) stopConfirming(ctx context.Context) error {

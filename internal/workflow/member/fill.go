@@ -87,7 +87,7 @@ func (r *filling) inspect(ctx context.Context) error { return r.check(ctx, r.dum
 // check works out how the node will be linked, and then finds all obstacles at once.
 func (r *filling) check(ctx context.Context, schema func(context.Context) error) error {
 	if r.Plan.Kind == planner.Rebuild {
-		if err := inOrder(ctx, r.connections, r.links); err != nil {
+		if err := inOrder(ctx, r.notThePrimary, r.connections, r.links); err != nil {
 			return err
 		}
 		return every(ctx, r.rights, r.futureRights, r.alike, r.empty, schema, r.nameUnreplicated, r.rowsLoadable)
