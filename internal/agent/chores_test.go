@@ -4,9 +4,11 @@ import (
 	"testing"
 
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 func TestAgentsTurnStreamingOff(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Schema: []string{"CREATE TABLE orders (id int PRIMARY KEY)"}}, nil)
 	c.Exec("n2", "ALTER SUBSCRIPTION "+localpg.SubscriptionName("n2", "n1")+" SET (streaming = parallel)")

@@ -126,6 +126,7 @@ func TestLaterRolesAreNotOverwritten(t *testing.T) {
 }
 
 func TestTakeoverUndoesNoNewerChange(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t)
 	old := l.lead("n1", 1)
@@ -145,6 +146,7 @@ func TestTakeoverUndoesNoNewerChange(t *testing.T) {
 }
 
 func TestCatchUpLeavesWhatMayBeNewer(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t)
 	l.Exec("n1", "CREATE ROLE guest")
@@ -170,6 +172,7 @@ func TestCatchUpLeavesWhatMayBeNewer(t *testing.T) {
 }
 
 func TestFailureToReadAtTakeoverIsReported(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t)
 	l.Exec("n1", "ALTER ROLE leaver NOLOGIN")

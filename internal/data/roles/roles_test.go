@@ -164,6 +164,7 @@ func TestWhatLeadsToASuperuserIsOnlyReported(t *testing.T) {
 }
 
 func TestGuardRefusesWhatItDoesNotList(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t)
 	l.Exec("n2", "CREATE ROLE mine LOGIN PASSWORD 'x'; CREATE ROLE analyst PASSWORD 'x' IN ROLE pg_read_all_data")
@@ -203,6 +204,7 @@ func TestGuardRefusesWhatItDoesNotList(t *testing.T) {
 }
 
 func TestWhoMayWriteIsCheckedAndNotCopied(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t)
 	before := l.Text("n2", everything)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/primary/ladder"
 	"healer/internal/primary/quorum"
 	"healer/internal/primary/term"
@@ -308,6 +309,7 @@ func firstInterruptionThatFails(removed string) (trace string, _ error) {
 }
 
 func TestPrimaryIsLostAtEachPointOfARebuild(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	if trace, err := firstInterruptionThatFails(""); err != nil {
 		t.Errorf("%v\n%s", err, trace)

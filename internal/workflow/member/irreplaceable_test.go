@@ -82,6 +82,7 @@ func TestRebuildBringsWhatADumpLeavesOut(t *testing.T) {
 }
 
 func TestRebuildRefusesWhatItCannotReproduce(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l, r := replacementLab(t)
 	ctx := t.Context()

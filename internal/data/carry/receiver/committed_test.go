@@ -178,6 +178,7 @@ func TestStoreHasOnlyCommittedRows(t *testing.T) {
 }
 
 func TestUnreportedRollbacks(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	p := newPrimary(t)
 	p.receive(p)
@@ -216,6 +217,7 @@ func TestAnotherServerCannotVouchForASavepoint(t *testing.T) {
 
 // PostgreSQL streams the last row without its new column.
 func TestRowsOfAnOutdatedDefinitionAreNotConfirmed(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	for name, afterwards := range map[string]string{
 		"migration in the stream":     "SELECT",

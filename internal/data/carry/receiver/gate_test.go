@@ -24,6 +24,7 @@ func (*lastKind) Flush() error { return nil }
 
 // n2 applies nothing here, so all recorded statements stay pending.
 func TestOnlyWhatTheNodeCanApplyIsStored(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := pgtest.NewLab(t, localpg.Options{Nodes: 2, Schema: []string{`
 		CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (LIKE a); CREATE TABLE c (LIKE a); CREATE TABLE d (LIKE a, n int NOT NULL);

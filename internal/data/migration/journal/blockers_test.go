@@ -5,9 +5,11 @@ import (
 	"testing"
 
 	"healer/internal/data/server/access"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 func TestSuperusersReaderIsEndedOnlyIfItBlocksReplication(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := plainRoles(t, "healer")
 	backup, bystander, writer := l.session("n2", "postgres"), l.session("n2", "postgres"), l.session("n2", "postgres")

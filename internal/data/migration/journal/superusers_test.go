@@ -64,6 +64,7 @@ func TestSuperusersMigrationsFollow(t *testing.T) {
 }
 
 func TestSuperuserWorksOnEachNode(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := administered(t)
 	const each = "CREATE EXTENSION dblink; ALTER TABLE first ADD note text; CREATE TABLE t (id int PRIMARY KEY)"
@@ -92,6 +93,7 @@ func TestSuperuserWorksOnEachNode(t *testing.T) {
 }
 
 func TestForgedRecordsGainNoRights(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := administered(t)
 	for _, sql := range []string{
@@ -113,6 +115,7 @@ func TestForgedRecordsGainNoRights(t *testing.T) {
 }
 
 func TestScriptsOfExtensionsRunNoOtherCode(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := administered(t)
 	if pgtest.Value[int](l.Lab, "n2", "SELECT current_setting('server_version_num')::int") < 180000 {
@@ -140,6 +143,7 @@ func TestScriptsOfExtensionsRunNoOtherCode(t *testing.T) {
 }
 
 func TestSuperusersDefaultPrivilegesFollow(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := administered(t)
 	l.migrate(
