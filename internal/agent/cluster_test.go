@@ -65,6 +65,8 @@ type cluster struct {
 	dirs   map[string]string
 	// listening begins once the configuration is complete.
 	listening sync.Once
+	// settings are more lines for the file that commands read.
+	settings string
 }
 
 // running is an agent that runs.
@@ -130,7 +132,7 @@ func (c *cluster) file(broker string) string {
 	for _, t := range c.cfg.ByColumn {
 		byColumn = append(byColumn, t.String())
 	}
-	f.Settings = "conflicts: {by_column: [" + strings.Join(byColumn, ", ") + "]}\n"
+	f.Settings = "conflicts: {by_column: [" + strings.Join(byColumn, ", ") + "]}\n" + c.settings
 	path := filepath.Join(c.TempDir(), "healer.yaml")
 	c.Must(f.Write(path))
 	return path

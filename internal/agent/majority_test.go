@@ -80,6 +80,7 @@ func TestPrimaryIsNotRebuilt(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := oneWriter(t, localpg.Options{})
+	c.settings = "writers: primary\n"
 	code, said := c.command("node", "rebuild", "n1", "--force", "--wipe", "--yes")
 	if code == 0 || !strings.Contains(said, "healer switchover --to n2") {
 		t.Errorf("exit code %d: %s", code, said)
