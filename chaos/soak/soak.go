@@ -186,9 +186,6 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 	if s.Primary {
 		schema = append(schema, oneserver.Schema()...)
 	}
-	if s.Tutorial {
-		schema = append(schema, fault.RefusalSchema()...)
-	}
 	k.lab, err = chaoslab.Start(ctx, chaoslab.Options{
 		Nodes: s.Nodes, Majors: s.PG, Engine: s.Engine, Settings: settings(s), Program: k.o.Program, Dir: dir, Env: k.o.Env, Log: k.o.Log,
 		Epoch: s.Epoch, Schema: schema, Conf: workload.Settings(), Standbys: s.Standbys(), FailoverGrace: s.FailoverGrace, OwnRoles: s.HealLinks, Front: s.Primary,

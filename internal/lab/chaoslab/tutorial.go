@@ -35,7 +35,23 @@ func (o Options) schema() []string {
 		`alter database app owner to app`,
 		`set role app`,
 	}
-	return slices.Concat(roles, o.Schema, []string{`reset role`})
+	return slices.Concat(roles, o.Schema, refusalSchema(), []string{`reset role`})
+}
+
+// refusalSchema returns what apply_refuse needs on every node: a table whose rows name the server that refuses them.
+// The server takes such a row in a rebuild, which creates triggers after its copy.
+func refusalSchema() []string {
+	return []string{
+		`create table public.refused (id uuid primary key default gen_random_uuid(), port text not null)`,
+		`create function public.refuse() returns trigger language plpgsql as $$ begin
+			if new.port = current_setting('port') then
+				raise 'refused by healer chaos';
+			end if;
+			return new;
+		end $$`,
+		`create trigger refuse before insert on public.refused for each row execute function public.refuse()`,
+		`alter table public.refused enable replica trigger refuse`,
+	}
 }
 
 // Only a superuser may publish all tables, so `healer node add` lists them.
