@@ -1,0 +1,186 @@
+package roaming
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+const (
+	// pace is the mean pause between two turns of a client.
+	pace = 180 * time.Millisecond
+	// turnLimit outlasts a commit that is confirmed over a late link.
+	turnLimit = 10 * time.Second
+	// accounts is how many a tenant has. With three, each transfer shares one with the transfer before it.
+	accounts = 3
+	// firstDelete is how many writes a row gets before it may be deleted. An INSERT that overtakes the DELETE can stop
+	// its link, and while that stands, no UPDATE overtakes another.
+	firstDelete = 35
+)
+
+// client is the only writer of its rows. It keeps a session on each node that it uses.
+type client struct {
+	opts  Options
+	id    int
+	table string
+	home  string
+	dice  *rand.Rand
+	conns map[string]*pgx.Conn
+	trail trail
+
+	mu     sync.Mutex
+	writes []Write
+	// trouble is why it did not write in its latest turn.
+	trouble error
+}
+
+func (c *client) String() string { return fmt.Sprintf("client %d of %s", c.id, c.table) }
+
+func (c *client) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			for node := range c.conns {
+				c.hangUp(node)
+			}
+			return
+		case <-time.After(pace/2 + time.Duration(c.dice.Int64N(int64(pace)))):
+			err := c.turn(ctx)
+			c.mu.Lock()
+			c.trouble = err
+			c.mu.Unlock()
+		}
+	}
+}
+
+// turn makes one write, if a node is fit for it. The end of ctx does not interrupt it: its outcome would be unknown.
+func (c *client) turn(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), turnLimit)
+	defer cancel()
+	current := c.trail.latest().Node
+	if wanted := c.wanted(current); wanted != current && c.admit(ctx, wanted) == nil {
+		return c.write(ctx, Write{Node: wanted})
+	}
+	err := c.admit(ctx, current)
+	if err == nil {
+		return c.write(ctx, Write{Node: current})
+	}
+	// A tenant insists on one node, so that some arrive at a laggard as soon as that lets them.
+	if refuge := c.beside(current, c.id); c.table == account && c.mayMove(ctx, current, refuge) {
+		return c.write(ctx, Write{Node: refuge, Moved: true})
+	}
+	return err
+}
+
+// wanted returns where the client would like to write. A row stays for some writes, so that a late change can meet it.
+func (c *client) wanted(current string) string {
+	switch {
+	case c.table == account:
+		return c.home
+	case c.dice.IntN(5) < 2:
+		return c.beside(current, c.dice.Int())
+	}
+	return current
+}
+
+// beside returns one of the other nodes.
+func (c *client) beside(node string, choice int) string {
+	others := slices.DeleteFunc(c.opts.names(), func(n string) bool { return n == node })
+	return others[choice%len(others)]
+}
+
+// admit returns nil if the node is /writable, and has shown the client's latest write.
+func (c *client) admit(ctx context.Context, node string) error {
+	if err := c.open(ctx, node); err != nil {
+		return err
+	}
+	if c.trail.endsOn(node) {
+		return nil
+	}
+	s, err := c.read(ctx, c.conns[node], c.trail[0].Number)
+	if err != nil {
+		c.hangUp(node)
+		return err
+	}
+	c.trail = c.trail.settle(node, s)
+	if !c.trail.shownBy(s) {
+		return fmt.Errorf("%s shows %v after %s", node, s.Rows, c.trail.latest())
+	}
+	return nil
+}
+
+// mayMove reports whether a tenant may leave its node. The agent is asked for /writable after it has told of the failure.
+func (c *client) mayMove(ctx context.Context, from, to string) bool {
+	failed := c.opts.Agents.Failed(ctx, to)
+	if !slices.Contains(failed, from) {
+		return false
+	}
+	if c.opts.Quorum && c.trail.coveredBy(failed) {
+		return c.open(ctx, to) == nil
+	}
+	return c.admit(ctx, to) == nil
+}
+
+// open returns nil if the node is /writable, and the client has a session there.
+func (c *client) open(ctx context.Context, node string) error {
+	if !c.opts.Agents.Writable(ctx, node) {
+		return fmt.Errorf("%s is not /writable", node)
+	}
+	if c.conns[node] != nil {
+		return nil
+	}
+	conn, err := c.opts.Nodes[slices.Index(c.opts.names(), node)].On.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	c.conns[node] = conn
+	return c.open(ctx, node) // the answer may be from before a restart of the server
+}
+
+// hangUp closes a session without waiting for a server that may hang.
+func (c *client) hangUp(node string) {
+	ctx, cancel := context.WithTimeout(context.Background(), pace)
+	defer cancel()
+	_ = c.conns[node].Close(ctx) // the socket is closed in any case
+	delete(c.conns, node)
+}
+
+// write draws the rest of a write, makes it and records it.
+func (c *client) write(ctx context.Context, w Write) (err error) {
+	w.Number = len(c.writes) + 1
+	w.Command, w.IDs, w.Amounts = c.draw()
+	w.Began = time.Since(c.opts.Start)
+	w.Outcome, err = c.transact(ctx, c.conns[w.Node], &w)
+	w.Ended = time.Since(c.opts.Start)
+	if err != nil {
+		w.Error = err.Error()
+		c.hangUp(w.Node)
+	}
+	c.trail = c.trail.after(w)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.writes = append(c.writes, w)
+	return err
+}
+
+func (c *client) draw() (command string, ids, amounts []int) {
+	amount := 1 + c.dice.IntN(999)
+	absent := len(c.trail.latest().Left) == 0
+	deletes := c.table != counter && len(c.writes) >= firstDelete
+	switch {
+	case c.table == account && absent:
+		return insertRows, []int{0, 1, 2}, make([]int, accounts)
+	case c.table == account:
+		return updateRows, c.dice.Perm(accounts)[:2], []int{-amount, amount}
+	case absent:
+		return insertRows, []int{0}, []int{amount}
+	case deletes && c.dice.IntN(5) == 0:
+		return deleteRows, []int{0}, nil
+	}
+	return updateRows, []int{0}, []int{amount}
+}
