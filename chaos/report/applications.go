@@ -18,6 +18,7 @@ type section struct {
 func sections() []section {
 	return []section{
 		{"overlaps", func(r Result) bool { return strings.HasPrefix(r.Name, "overlap-") }, overlapRuns},
+		{"roaming", func(r Result) bool { return strings.HasPrefix(r.Name, "roaming-") }, roamingRuns},
 		{"quorum", func(r Result) bool { return r.Commit == "quorum" }, quorumRuns},
 		{"deploys", func(r Result) bool { return r.DDLTriggers && r.Writers == "" }, deployRuns},
 		{"chaos", func(Result) bool { return true }, Markdown},
@@ -80,5 +81,27 @@ func overlapRuns(all []Result) string {
 func deployRuns(all []Result) string {
 	return byNodes(all, []string{"a real choice was drawn, and asked for", "a person was needed otherwise"}, func(runs []Result) []int {
 		return []int{howMany(runs, func(r Result) bool { return len(r.Decisions) > 0 }), howMany(runs, needsPerson)}
+	})
+}
+
+func roamingRuns(all []Result) string {
+	titles := []string{
+		"with a quorum", "writes acknowledged", "fewest in a run", "handovers", "moves of tenants",
+		"healthy after the last fault, ms: median", "worst", "a person was needed",
+	}
+	return byNodes(all, titles, func(runs []Result) []int {
+		var acknowledged, handovers, moves int
+		var times []float64
+		fewest := runs[0].Acknowledged
+		for _, r := range runs {
+			acknowledged += r.Acknowledged
+			fewest = min(fewest, r.Acknowledged)
+			handovers += r.Handovers
+			moves += r.Moves
+			times = append(times, float64(r.HealthyMS))
+		}
+		quorum := howMany(runs, func(r Result) bool { return r.Commit == "quorum" })
+		median, worst := int(percentile(times, 50)), int(slices.Max(times))
+		return []int{quorum, acknowledged, fewest, handovers, moves, median, worst, howMany(runs, needsPerson)}
 	})
 }

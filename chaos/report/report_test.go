@@ -186,3 +186,21 @@ func TestOverlapTable(t *testing.T) {
 		t.Errorf("%v\n%s", err, got)
 	}
 }
+
+func TestRoamingTable(t *testing.T) {
+	const marks = "<!-- roaming: written by make chaos-docs -->\n<!-- roaming: end -->\n"
+	document := filepath.Join(t.TempDir(), "chaos.md")
+	if err := os.WriteFile(document, []byte(marks), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := report.Rewrite(document, []report.Result{
+		{Name: "roaming-local-1", Nodes: 3, Commit: "local", Acknowledged: 2500, Handovers: 7, HealthyMS: 9000},
+		{Name: "roaming-quorum-1", Nodes: 3, Commit: "quorum", Acknowledged: 2100, Moves: 4, HealthyMS: 800},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	got, err := os.ReadFile(document)
+	if err != nil || !strings.Contains(string(got), "| 3 | 2 | 1 | 4600 | 2100 | 7 | 4 | 800 | 9000 | 0 | 0 | 0 |\n") {
+		t.Errorf("%v\n%s", err, got)
+	}
+}

@@ -46,6 +46,11 @@ type Result struct {
 	AtOnce int `json:"at_once,omitempty"`
 	// Rebuilt are the nodes that agents have rebuilt under these clients, once for each rebuild.
 	Rebuilt []string `json:"rebuilt,omitempty"`
+	// Handovers is how many writes of roaming clients followed one on another node; Moves is then how often a tenant
+	// left a failed node. HealthyMS is the time from the last fault until all of them wrote on a healthy cluster, or
+	// until the run gave up, in milliseconds.
+	Handovers int   `json:"handovers,omitempty"`
+	HealthyMS int64 `json:"healthy_ms,omitempty"`
 	// Faults are the kinds of the faults that were made.
 	Faults     []string          `json:"faults"`
 	Violations []check.Violation `json:"violations"`

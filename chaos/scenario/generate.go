@@ -38,6 +38,8 @@ type Drawing struct {
 	// Scenario; when it is empty, the seeds take both values in turn.
 	Primary bool
 	Writers string
+	// Roaming draws late links and lost nodes under clients that write from node to node, in place of the plots.
+	Roaming bool
 	// Commit is as in Scenario; quorum adds plots of its own.
 	Commit string
 	// Absences draws, with Primary, hosts that stay away for long or come back empty.
@@ -71,6 +73,8 @@ func (d Drawing) Draw(seed uint64) *Scenario {
 	case d.Stalls:
 		s.Name = fmt.Sprintf("stall-%d", seed)
 		g.stall(s)
+	case d.Roaming:
+		g.roam(s)
 	case d.HandsOff:
 		s.Name = fmt.Sprintf("hands-off-%d", seed)
 		g.everyday(s)

@@ -121,7 +121,7 @@ func (s *Scenario) checkLocal() []error {
 		}
 	}
 	return slices.Concat(errs, s.checkPrimary(), s.checkOverlaps(), s.checkChores(), s.checkFailovers(),
-		s.checkStalls(), s.checkHandsOff())
+		s.checkStalls(), s.checkHandsOff(), s.checkRoaming())
 }
 
 // checkStaging checks what applies to a user's own cluster.

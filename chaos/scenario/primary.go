@@ -177,8 +177,9 @@ func (s *Scenario) checkPrimary() (errs []error) {
 	if s.Writers != "" && (!s.Primary || s.Writers != allWriters && s.Writers != primaryWriter) {
 		errs = append(errs, fmt.Errorf("writers %q: use all or primary, with primary: true", s.Writers))
 	}
-	if s.Commit != "" && (!s.Primary || s.Commit != localCommit && s.Commit != quorumCommit) {
-		errs = append(errs, fmt.Errorf("commit %q: use local or quorum, with primary: true", s.Commit))
+	takesCommit := s.Primary || s.Roaming
+	if s.Commit != "" && (!takesCommit || s.Commit != localCommit && s.Commit != quorumCommit) {
+		errs = append(errs, fmt.Errorf("commit %q: use local or quorum, with primary: true or roaming: true", s.Commit))
 	}
 	if s.ListHosts && (s.Writers != primaryWriter || s.Commit != quorumCommit) {
 		errs = append(errs, fmt.Errorf("list_hosts %t: add writers: primary and commit: quorum", s.ListHosts))

@@ -47,11 +47,15 @@ type Scenario struct {
 	// through HAProxy's port of the primary. Writers is the key of that name in their file: all when empty, or primary.
 	Primary bool   `yaml:"primary,omitempty"`
 	Writers string `yaml:"writers,omitempty"`
-	// Commit is that key of their file, with Primary: local when empty, or quorum. Then no acknowledged commit may be lost.
+	// Roaming gives the agents that profile too, with clients that write their rows on one node after the other.
+	// It needs DDLTriggers. There are other clients only with HandsOff.
+	Roaming bool `yaml:"roaming,omitempty"`
+	// Commit is that key of their file, with Primary or Roaming: local when empty, or quorum. Then no acknowledged
+	// commit may be lost.
 	Commit string `yaml:"commit,omitempty"`
 	// ListHosts adds clients whose connection string lists all hosts. It needs Writers primary and Commit quorum.
 	ListHosts bool `yaml:"list_hosts,omitempty"`
-	// DDLTriggers is their key ddl_triggers, with HandsOff or Primary.
+	// DDLTriggers is their key ddl_triggers, with HandsOff, Primary or Roaming.
 	DDLTriggers bool `yaml:"ddl_triggers,omitempty"`
 	// Tutorial gives a local cluster the roles of docs/tutorial.md, which are no superusers, and the rest of its file.
 	// It needs Writers primary, Commit quorum and DDLTriggers.

@@ -20,6 +20,7 @@ import (
 	"healer/internal/lab/chaoslab"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/oneserver"
+	"healer/internal/lab/roaming"
 )
 
 // Outcome is the result of a run.
@@ -38,6 +39,9 @@ type Outcome struct {
 	status string
 	// followed is what the clients of the primary did.
 	followed oneserver.History
+	// roamed is what the roaming clients did, healthyAfter the time from the last fault to health under their load.
+	roamed       roaming.History
+	healthyAfter time.Duration
 	// before and after are what the agents used.
 	before, after []history.Usage
 }
@@ -85,6 +89,8 @@ type run struct {
 	out  Outcome
 	// followers are the clients of a scenario with Primary.
 	followers *oneserver.App
+	// roamers are those of one with Roaming.
+	roamers *roaming.App
 }
 
 func (r *run) run(ctx context.Context) (err error) {
@@ -103,7 +109,7 @@ func (r *run) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer stop()
-	r.out.Run = check.Run{Start: time.Now(), Nodes: r.lab.Names(), Lost: r.s.Expect.Lost, Engine: r.s.Engine, Patience: r.lim.Patience, HandsOff: r.s.HandsOff || r.s.Primary}
+	r.out.Run = check.Run{Start: time.Now(), Nodes: r.lab.Names(), Lost: r.s.Expect.Lost, Engine: r.s.Engine, Patience: r.lim.Patience, HandsOff: handsOff(r.s)}
 	if err := errors.Join(r.write(ctx), r.startApp(ctx)); err != nil {
 		r.stopWriting(ctx)
 		return err
@@ -115,10 +121,16 @@ func (r *run) run(ctx context.Context) (err error) {
 		r.followers.Start(context.WithoutCancel(ctx), r.out.Run.Start)
 		r.line.place, r.line.writes = r.place, r.resumed
 	}
+	if r.s.Roaming {
+		vain = max(vain, healthyWithin/2) // for a rejoin under load
+		r.roam(ctx)
+	}
 	defer func() { err = errors.Join(err, r.end(context.WithoutCancel(ctx))) }()
 	stopAsking := r.askAgents(ctx)
 	defer stopAsking()
-	defer r.watchPrimaries(ctx)()
+	if !r.s.Roaming { // whose clients need no primary
+		defer r.watchPrimaries(ctx)()
+	}
 	r.line.run(ctx, r.s.Schedule, vain)
 	if !pause(ctx, max(r.s.Afterwards, time.Until(r.out.Run.Start.Add(r.s.Length)))) {
 		return context.Cause(ctx)
@@ -133,6 +145,7 @@ func (r *run) run(ctx context.Context) (err error) {
 	}
 	silent := r.resumed(ctx)
 	stopAsking()
+	r.healUnderLoad(ctx)
 	err = r.judge(ctx)
 	for _, outage := range r.line.outages {
 		r.violate("available", "%s", outage)
@@ -245,6 +258,9 @@ func (r *run) stopWriting(ctx context.Context) {
 	if r.followers != nil {
 		r.followers.Stop()
 	}
+	if r.roamers != nil {
+		r.roamers.Stop()
+	}
 	if r.work == nil {
 		return
 	}
@@ -277,6 +293,7 @@ func (r *run) judge(ctx context.Context) error {
 		r.violate("settled", "%s after the last fault had ended: %v", r.lim.Settle, err)
 	}
 	r.judgeFollowers(ctx, stopped)
+	r.judgeRoamers(ctx)
 	x := &r.out.Run
 	var found []check.Violation
 	for begin := time.Now(); ; {

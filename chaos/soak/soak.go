@@ -22,6 +22,7 @@ import (
 	"healer/internal/lab/app"
 	"healer/internal/lab/chaoslab"
 	"healer/internal/lab/oneserver"
+	"healer/internal/lab/roaming"
 )
 
 // Options say how many runs to make, and which.
@@ -186,6 +187,9 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 	if s.Primary {
 		schema = append(schema, oneserver.Schema()...)
 	}
+	if s.Roaming {
+		schema = append(schema, roaming.Schema()...)
+	}
 	k.lab, err = chaoslab.Start(ctx, chaoslab.Options{
 		Nodes: s.Nodes, Majors: s.PG, Engine: s.Engine, Settings: settings(s), Program: k.o.Program, Dir: dir, Env: k.o.Env, Log: k.o.Log,
 		Epoch: s.Epoch, Schema: schema, Conf: workload.Settings(), Standbys: s.Standbys(), FailoverGrace: s.FailoverGrace, OwnRoles: s.HealLinks, Front: s.Primary,
@@ -198,7 +202,7 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 // supports.
 func (k *labCache) draw(ctx context.Context, seed uint64) (*scenario.Scenario, error) {
 	d := k.o.Drawing
-	if d.Failovers || d.Stalls {
+	if d.Failovers || d.Stalls || d.Roaming {
 		return d.Draw(seed), nil // any machine can make these faults
 	}
 	like := &scenario.Scenario{Engine: d.Engine, Verify: d.Verify, HandsOff: d.HandsOff, DDLTriggers: d.Deploys, Epoch: d.Epoch(seed)}
@@ -266,7 +270,7 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 		if err != nil {
 			return Outcome{}, report.Result{}, err
 		}
-		k.used = s.HandsOff || s.Primary
+		k.used = handsOff(s)
 		out, err := Run(ctx, l, s, k.o.Limits, func(format string, args ...any) {
 			fmt.Fprintf(k.o.Out, "  "+format+"\n", args...)
 		})
@@ -285,6 +289,14 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 			line.Writers, line.Transactions, line.Moves, line.Unsent = cmp.Or(s.Writers, "all"), len(h.Transactions), len(h.Moves), h.Unsent()
 			line.Commit, line.Acknowledged, line.Lost, line.PauseMS = s.Commit, h.Acknowledged(), h.Lost(), h.Pause().Milliseconds()
 			line.AtOnce = atOnce(out.Run.Faults)
+			line.Rebuilt = rebuilt(out.Run.Events)
+		}
+		if s.Roaming {
+			c := out.roamed.Count()
+			line.Commit = cmp.Or(s.Commit, "local")
+			line.Transactions += c.Transactions
+			line.Acknowledged, line.Handovers, line.Moves = c.Acknowledged, c.Handovers, c.Moves
+			line.HealthyMS = out.healthyAfter.Milliseconds()
 			line.Rebuilt = rebuilt(out.Run.Events)
 		}
 		for _, n := range l.Mesh().Nodes() {
@@ -325,18 +337,22 @@ func keep(dir string, s *scenario.Scenario, out Outcome, line report.Result, l *
 		return err
 	}
 	errs := []error{write(filepath.Join(dir, "scenario.yaml"), s)}
-	for name, what := range map[string]any{"run.json": out.Run, "result.json": line} {
+	files := map[string]any{"run.json": out.Run, "result.json": line}
+	if s.HandsOff {
+		files["application.json"] = out.app
+	}
+	if s.Primary {
+		files["application.json"] = out.followed
+	}
+	if s.Roaming {
+		files["roaming.json"] = out.roamed
+	}
+	for name, what := range files {
 		b, err := json.Marshal(what)
 		errs = append(errs, err, os.WriteFile(filepath.Join(dir, name), b, 0o600))
 	}
-	if s.HandsOff || s.Primary {
-		var did any = out.app
-		if s.Primary {
-			did = out.followed
-		}
-		b, err := json.Marshal(did)
-		errs = append(errs, err, os.WriteFile(filepath.Join(dir, "application.json"), b, 0o600),
-			os.WriteFile(filepath.Join(dir, "statuses.json"), []byte(out.status), 0o600))
+	if handsOff(s) {
+		errs = append(errs, os.WriteFile(filepath.Join(dir, "statuses.json"), []byte(out.status), 0o600))
 	}
 	errs = append(errs, writePage(filepath.Join(dir, "report.html"), s, out, line))
 	if l == nil {
@@ -388,9 +404,12 @@ func copyFile(from, to string) error {
 	return os.WriteFile(to, b, 0o600)
 }
 
+// handsOff reports whether the agents have that profile, under an application that needs a new cluster.
+func handsOff(s *scenario.Scenario) bool { return s.HandsOff || s.Primary || s.Roaming }
+
 // settings are the lines of the cluster's file that a scenario asks for.
 func settings(s *scenario.Scenario) (lines string) {
-	if s.HandsOff || s.Primary {
+	if handsOff(s) {
 		lines += "profile: hands_off\n"
 	}
 	if s.Writers == "primary" { // the other value is the default, and older agents refuse the key

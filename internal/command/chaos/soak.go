@@ -45,7 +45,7 @@ type soakFlags struct {
 	stalls            bool
 	handsOff, deploys bool
 	primary, absences bool
-	overlaps          bool
+	overlaps, roaming bool
 	lasting, every    time.Duration
 	writers, commit   string
 }
@@ -100,8 +100,10 @@ Exit codes: 0 no violation; 1 a run could not be carried out or checked; 2 a vio
 	fl.BoolVar(&f.handsOff, "hands-off", f.handsOff, "agents have that profile, and an application updates, upserts and creates the same rows on all nodes")
 	fl.BoolVar(&f.deploys, "deploys", f.deploys, "as --hands-off, and the application's releases migrate one node around the faults, with ddl_triggers")
 	fl.BoolVar(&f.primary, "primary", f.primary, "clients write only through HAProxy's port of the primary, and must see one server while the role moves")
+	fl.BoolVar(&f.roaming, "roaming", f.roaming,
+		"clients hand rows from node to node, tenants leave failed nodes, and all nodes must end as one server would")
 	fl.StringVar(&f.writers, "writers", f.writers, "with --primary, that key of the agents' file: `all|primary|both`; both: the runs take turns")
-	fl.StringVar(&f.commit, "commit", f.commit, "with --primary, that key of the agents' file: `local|quorum`; quorum: no acknowledged commit may be lost")
+	fl.StringVar(&f.commit, "commit", f.commit, "with --primary or --roaming, that key of the agents' file: `local|quorum`; quorum: no acknowledged commit may be lost")
 	fl.BoolVar(&f.absences, "absences", f.absences, "with --primary, a host stays away until its slots are given up, or comes back empty")
 	fl.BoolVar(&f.overlaps, "overlaps", f.overlaps, "with --primary and --commit quorum, faults overlap, some clients list all hosts, and no person may be needed")
 	fl.DurationVar(&f.lasting, "lasting", f.lasting, "with --primary, each run lasts this `TIME` on one cluster, has faults of all kinds, and reports what the agents use")
@@ -178,6 +180,12 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 		errs = append(errs, errors.New("--primary cannot be used with --hands-off, --deploys, --stalls, --failovers, --plot, "+
 			"--verify or --engine: it injects its own kind of faults, and needs PostgreSQL's built-in replication"))
 	}
+	d.Roaming = f.roaming
+	others := []bool{d.Primary, f.overlaps, d.HandsOff, f.stalls, f.failovers, f.verify, f.plot != "", d.Engine != ""}
+	if d.Roaming && slices.Contains(others, true) {
+		errs = append(errs, errors.New("--roaming cannot be used with --primary, --overlaps, --hands-off, --deploys, "+
+			"--stalls, --failovers, --plot, --verify or --engine: it has its own clients and faults"))
+	}
 	d.Overlaps = f.overlaps
 	if f.overlaps && (config.Commit(f.commit) != config.CommitQuorum || f.writers == "all" || f.absences || f.lasting != 0) {
 		errs = append(errs, errors.New("--overlaps requires --primary and --commit quorum, and cannot be used with --writers all, --absences or --lasting"))
@@ -187,7 +195,7 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 	return d, errors.Join(errs...)
 }
 
-// keys adds the keys of the agents' file that go with --primary.
+// keys adds the keys of the agents' file that go with --primary or --roaming.
 func (f soakFlags) keys(d *scenario.Drawing) (errs []error) {
 	if f.writers != bothWriters {
 		d.Writers = f.writers
@@ -203,8 +211,8 @@ func (f soakFlags) keys(d *scenario.Drawing) (errs []error) {
 		switch {
 		case commit != config.CommitQuorum:
 			errs = append(errs, fmt.Errorf("--commit %q: the value must be local or quorum", f.commit))
-		case !f.primary:
-			errs = append(errs, fmt.Errorf("--commit %q needs the flag --primary", f.commit))
+		case !f.primary && !f.roaming:
+			errs = append(errs, fmt.Errorf("--commit %q needs the flag --primary or --roaming", f.commit))
 		}
 	}
 	return errs
@@ -296,7 +304,7 @@ func (f soakFlags) run(cmd *cobra.Command, d scenario.Drawing) error {
 		return err
 	case t.Violated > 0:
 		return violated("%d of %d runs have violations; see %s", t.Violated, t.Runs, f.keep)
-	case f.overlaps && t.NeedPerson > 0:
+	case (f.overlaps || f.roaming) && t.NeedPerson > 0:
 		return violated("%d of %d runs needed a person; see %s", t.NeedPerson, t.Runs, f.keep)
 	case t.Troubled > 0:
 		return fmt.Errorf("%d of %d test runs ended with an error, so they neither passed nor failed; their logs are in directory %s", t.Troubled, t.Runs, f.keep)
@@ -334,7 +342,11 @@ func writeResult(cmd *cobra.Command, output string, l report.Result) error {
 		fmt.Fprintf(w, "  writers: %s; the role moved %d times, and left %d acknowledged transactions unsent; the longest pause was %d ms\n",
 			l.Writers, l.Moves, l.Unsent, l.PauseMS)
 	}
-	if l.Commit != "" {
+	if l.HealthyMS > 0 {
+		fmt.Fprintf(w, "  commit: %s; %d acknowledged writes, %d handovers, %d moves of tenants; ",
+			l.Commit, l.Acknowledged, l.Handovers, l.Moves)
+		fmt.Fprintf(w, "waited %d ms for health after the last fault\n", l.HealthyMS)
+	} else if l.Commit != "" {
 		fmt.Fprintf(w, "  commit: %s; of %d acknowledged writes %d are lost\n", l.Commit, l.Acknowledged, l.Lost)
 	}
 	if len(l.Skipped) > 0 {

@@ -1,0 +1,91 @@
+package scenario
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"healer/chaos/fault"
+	"healer/events"
+)
+
+// roam draws the faults for clients that write from node to node: a late link, the loss of a node, and after its
+// rejoin the loss of another.
+func (g *draw) roam(s *Scenario) {
+	s.Commit = cmp.Or(g.Commit, localCommit)
+	s.Name = fmt.Sprintf("roaming-%s-%d", s.Commit, s.Seed)
+	s.About = "a link is late, and two nodes are lost in turn while others lag"
+	s.Roaming, s.DDLTriggers = true, true
+	g.workload = Workload{None: true}
+
+	g.lateLink(Event{At: g.soon()}, g.others())
+	victims := g.others()
+	g.loseUnevenly(Event{At: g.between(9*time.Second, 10*time.Second)}, victims[0], s.Seed%2 == 0)
+	second := Event{After: string(events.NodeRejoined), At: g.between(time.Second, 2*time.Second)}
+	back := g.loseUnevenly(second, victims[1], s.Seed%2 == 1)
+	survivors := g.others(victims[1])
+	switch s.Seed % 3 {
+	case 1:
+		s.About += "; a link between the survivors is late too"
+		g.lateLink(second, survivors)
+	case 2:
+		s.About += "; the second returns behind a late link"
+		second.At = back - time.Second
+		g.lateLink(second, []string{survivors[0], victims[1]})
+	}
+}
+
+// lateLink delays the changes of the first node to the second. For counts from the proof, which takes twice the delay.
+func (g *draw) lateLink(e Event, ends []string) {
+	e.For = 2 * time.Second
+	e.Fault = fault.Fault{Kind: fault.LinkSlow, Link: fault.Replication, Node: ends[0], Peer: ends[1]}
+	e.Delay = g.between(1500*time.Millisecond, 3*time.Second)
+	g.add(e)
+}
+
+// loseUnevenly kills a node of which one survivor has less than the others. With unsent, its last transactions reach
+// nobody. It returns when the node is back.
+func (g *draw) loseUnevenly(start Event, victim string, unsent bool) time.Duration {
+	gone := start.At + g.between(1500*time.Millisecond, 2500*time.Millisecond)
+	back := gone + g.between(4*time.Second, 6*time.Second)
+	from := func(at time.Duration, f fault.Fault) {
+		f.Node = victim
+		g.add(Event{After: start.After, At: at, For: back - at, Fault: f})
+	}
+	from(start.At, fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Peer: g.others(victim)[0]})
+	if unsent {
+		from(gone-500*time.Millisecond, fault.Fault{Kind: fault.LinkCut, Link: fault.Replication})
+	}
+	if unsent && g.Commit == quorumCommit { // the agents receive commits too
+		for _, agent := range g.others(victim) {
+			cut := fault.Fault{Kind: fault.LinkCut, Link: fault.SQL, Node: agent, Peer: victim}
+			g.add(Event{After: start.After, At: gone - 500*time.Millisecond, For: back - gone, Fault: cut})
+		}
+	}
+	from(gone, fault.Fault{Kind: pick(g, fault.NodeKill, fault.NodeKill, fault.ServerKill)})
+	return back
+}
+
+// checkRoaming also takes the other clients out of such a scenario, unless it asks for those of HandsOff.
+func (s *Scenario) checkRoaming() (errs []error) {
+	if !s.Roaming {
+		return nil
+	}
+	if !s.DDLTriggers {
+		errs = append(errs, fmt.Errorf("roaming %t: add ddl_triggers: true", s.Roaming))
+	}
+	if s.Primary || s.Engine != "" || len(s.Expect.Lost) > 0 {
+		errs = append(errs, fmt.Errorf("roaming %t: leave out primary, engine and expect.lost", s.Roaming))
+	}
+	if s.Verify || s.HealLinks || s.Readmit {
+		errs = append(errs, fmt.Errorf("roaming %t: leave out verify, heal_links and readmit", s.Roaming))
+	}
+	if s.HandsOff {
+		return errs
+	}
+	s.Workload.None = true
+	if s.Workload != (Workload{None: true}) {
+		errs = append(errs, fmt.Errorf("roaming %t: leave out workload, or add hands_off: true", s.Roaming))
+	}
+	return errs
+}

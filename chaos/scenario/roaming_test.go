@@ -1,0 +1,51 @@
+package scenario
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"healer/chaos/fault"
+)
+
+// TestRoamingDraws: each scenario is a valid file with a late link, and two nodes that die ahead of a peer and return.
+func TestRoamingDraws(t *testing.T) {
+	for seed := range uint64(60) {
+		commit := []string{localCommit, quorumCommit}[seed/30]
+		file, _ := Drawing{MinNodes: 3, MaxNodes: 5, Majors: []int{0}, Roaming: true, Commit: commit}.Draw(seed).Marshal()
+		s, err := Parse(file)
+		if err != nil || s.Commit != commit || !s.Roaming {
+			t.Fatalf("%v:\n%s", err, file)
+		}
+		losses := 0
+		for _, e := range s.Schedule {
+			killed := e.Kind == fault.NodeKill || e.Kind == fault.ServerKill
+			ahead := slices.ContainsFunc(s.Schedule, func(cut Event) bool {
+				during := cut.After == e.After && cut.At < e.At && e.At < cut.At+cut.For
+				return during && cut.Kind == fault.LinkCut && cut.Node == e.Node && cut.Peer != ""
+			})
+			if killed && ahead && e.For > 0 {
+				losses++
+			}
+		}
+		late := slices.ContainsFunc(s.Schedule, func(e Event) bool { return e.Delay > time.Second })
+		if !late || losses != 2 {
+			t.Errorf("a late link: %t; %d uneven losses:\n%s", late, losses, file)
+		}
+	}
+}
+
+func TestRoamingMistakes(t *testing.T) {
+	for keys, want := range map[string]string{
+		"commit: quorum":                             "add ddl_triggers: true",
+		"ddl_triggers: true\nprimary: true":          "leave out primary",
+		"ddl_triggers: true\nverify: true":           "leave out verify",
+		"ddl_triggers: true\nworkload: {clients: 2}": "leave out workload",
+	} {
+		_, err := Parse([]byte("name: x\nroaming: true\nschedule: [{fault: node_kill, node: n1}]\n" + keys + "\n"))
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", keys, err, want)
+		}
+	}
+}
