@@ -13,7 +13,8 @@ import (
 func TestRoamingDraws(t *testing.T) {
 	for seed := range uint64(60) {
 		commit := []string{localCommit, quorumCommit}[seed/30]
-		file, _ := Drawing{MinNodes: 3, MaxNodes: 5, Majors: []int{0}, Roaming: true, Commit: commit}.Draw(seed).Marshal()
+		d := Drawing{MinNodes: 3, MaxNodes: 5, Majors: []int{0}, Roaming: true, Commit: commit}
+		file, _ := d.Draw(seed).Marshal()
 		s, err := Parse(file)
 		if err != nil || s.Commit != commit || !s.Roaming {
 			t.Fatalf("%v:\n%s", err, file)

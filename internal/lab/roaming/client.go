@@ -114,7 +114,7 @@ func (c *client) admit(ctx context.Context, node string) error {
 	return nil
 }
 
-// mayMove reports whether a tenant may leave its node. The agent is asked for /writable after it has told of the failure.
+// mayMove reports whether a tenant may leave its node. It asks for /writable once the agent knows of the failure.
 func (c *client) mayMove(ctx context.Context, from, to string) bool {
 	failed := c.opts.Agents.Failed(ctx, to)
 	if !slices.Contains(failed, from) {
