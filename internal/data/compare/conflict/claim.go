@@ -83,7 +83,11 @@ func (r Resolution) claim(s Situation, i int) claim {
 // that still has its own version wrote it after applying the lost node's change, which is no conflict. For versions that came
 // from other nodes this is not known.
 func (r Resolution) rank(s Situation, by keyset.Stamp, home bool) int {
-	remote := s.InGap(by)
+	return r.rankOf(by, s.InGap(by), home)
+}
+
+// rankOf is rank for a write of which it is known whether it is in a lost node's gap (remote).
+func (r Resolution) rankOf(by keyset.Stamp, remote, home bool) int {
 	switch r.OrDefault() {
 	case ApplyRemote:
 		switch {
@@ -105,10 +109,4 @@ func (r Resolution) rank(s Situation, by keyset.Stamp, home bool) int {
 		}
 	}
 	return 0
-}
-
-// Prefers reports whether write wins against other, the last write of another row with the same unique value. s is the
-// situation of the first row.
-func (r Resolution) Prefers(s Situation, write, other keyset.Stamp) bool {
-	return r.claimOf(r.rank(s, write, false), write).beats(r.claimOf(r.rank(s, other, false), other))
 }

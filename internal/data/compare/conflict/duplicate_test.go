@@ -35,3 +35,29 @@ func TestDuel(t *testing.T) {
 		}
 	}
 }
+
+// A comparison that chose another row than the replay before it would remove both.
+func TestAllChooseTheSameRow(t *testing.T) {
+	t.Parallel()
+	write := keyset.Stamp{At: 5, Author: "n2"}
+	gap := Situation{Lost: map[string]keyset.Span{"n2": {First: 5, Last: 5}}}
+	rival := func(s keyset.Stamp) Rival { return Rival{Version: Version{Present: true, Stamp: s, Dating: Exact}} }
+	policies := []Resolution{LastUpdateWins, FirstUpdateWins, ApplyRemote, KeepLocal}
+	for other, wins := range map[keyset.Stamp][]bool{
+		{At: 4, Author: "n1"}: {true, false, true, false},
+		{At: 6, Author: "n1"}: {false, true, true, false},
+		{At: 5, Author: "n1"}: {true, true, true, false},
+		{At: 5, Author: "n3"}: {false, false, true, false},
+		{At: 4, Author: "n2"}: {true, true, true, true},
+		{At: keyset.Unknown}:  {true, true, true, true},
+	} {
+		for i, r := range policies {
+			if replay, comparison := r.Wins(write, other), r.Prefers(gap, write, other); replay != wins[i] || comparison != wins[i] {
+				t.Errorf("%s against %v: the replay says %t and the comparison %t, want %t", r, other, replay, comparison, wins[i])
+			}
+			if live, _, ask := r.Duel(rival(write), rival(other)); ask == "" && live != wins[0] {
+				t.Errorf("%s against %v: between live nodes %t, want %t", r, other, live, wins[0])
+			}
+		}
+	}
+}

@@ -1,7 +1,5 @@
 package conflict
 
-import "healer/internal/data/keyset"
-
 // Resolution is the policy that decides between two writes of one row that were made without knowledge of each other. A change
 // that is replayed from a lost origin conflicts on the target in these cases:
 //   - An INSERT finds a row that another node wrote last: the origin had no such row.
@@ -36,18 +34,4 @@ func (r Resolution) OrDefault() Resolution {
 		return LastUpdateWins
 	}
 	return r
-}
-
-// Wins reports whether a replayed write wins against another row with the same unique value.
-func (r Resolution) Wins(write, other keyset.Stamp) bool {
-	switch r.OrDefault() {
-	case ApplyRemote:
-		return true
-	case KeepLocal:
-		return other.At == keyset.Unknown
-	case FirstUpdateWins:
-		return other.At == keyset.Unknown || other.Author == write.Author || other.After(write)
-	default:
-		return other.At == keyset.Unknown || other.Author == write.Author || write.After(other)
-	}
 }
