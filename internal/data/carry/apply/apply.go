@@ -26,10 +26,13 @@ type applier struct {
 	sizes
 
 	begin, setup, commit, nothing Statement
+	savepoint, release            Statement
 
 	// ops is the batch that is being collected, bytes its size.
 	ops   []op
 	bytes int
+	// suspects counts the changes in ops that may clash, and window is how many of them fill a batch; see clash.go.
+	suspects, window int
 	// open is set while a BEGIN, but not yet its COMMIT, has been sent.
 	open bool
 	lsn  topology.LSN
@@ -69,6 +72,12 @@ type op struct {
 	// lost and has been saved.
 	over  *keyset.Stamp
 	saved bool
+	// shared is Change.Shared.
+	shared bool
+	// suspect is set if the change may clash. It points to the change, which is valid only until the next is read.
+	suspect *Change
+	// retries counts how often the change has been rolled back to its savepoint.
+	retries int
 	// leftOut is set if the change is to be skipped.
 	leftOut bool
 	// obstacle is set if it is skipped because another row has the same unique value.
@@ -87,6 +96,10 @@ func newApplier(s *Session, report *Report, known *Clashes) *applier {
 		setup:   Statement{sql: "SELECT pg_catalog.pg_replication_origin_xact_setup($1, $2)"},
 		commit:  Statement{sql: "COMMIT"},
 		nothing: Statement{sql: "SELECT WHERE false"},
+
+		savepoint: Statement{sql: "SAVEPOINT healer_row"},
+		release:   Statement{sql: "RELEASE healer_row"},
+		window:    1,
 	}
 	if known.Referee != nil || s.RecordsAll {
 		// A transaction whose changes are all skipped still needs a commit record, as evidence that the
@@ -111,6 +124,9 @@ func (a *applier) change(ctx context.Context, c *Change, key keyset.Key) error {
 		a.open = true
 		a.add(op{Kind: wal.MsgBegin, lsn: a.lsn, st: &a.begin})
 	}
+	if a.clashes.in(c.Table) {
+		return a.addSuspect(ctx, c, a.op(c, key, st))
+	}
 	a.add(a.op(c, key, st))
 	if c.Kind == wal.MsgTruncate { // the conflicts of later changes must be decided against the truncated table
 		return a.drain(ctx)
@@ -121,6 +137,7 @@ func (a *applier) change(ctx context.Context, c *Change, key keyset.Key) error {
 // op copies from a change what its statement needs.
 func (a *applier) op(c *Change, key keyset.Key, st *Statement) op {
 	o := op{Kind: c.Kind, step: c.step, Table: c.Table, key: key, lsn: a.lsn, At: a.micros, st: st}
+	o.shared = c.Shared
 	if c.Moved {
 		o.To, _ = c.MovedTo()
 	}
@@ -191,14 +208,35 @@ func (a *applier) statementFor(c *Change) (*Statement, error) {
 // drain sends the batch, waits for all results and counts them. It may be called within a transaction, which stays open.
 func (a *applier) drain(ctx context.Context) error {
 	ops := a.ops
-	a.ops, a.bytes = a.ops[:0], 0
+	a.ops, a.bytes, a.suspects = a.ops[:0], 0, 0
+	if err := a.readOvertaken(ctx, ops); err != nil {
+		return a.fail(ctx, err)
+	}
+	from := 0
+	for i, o := range ops {
+		await := a.keyOvertakes(o)
+		if await == nil {
+			continue
+		}
+		// What the other link has yet to apply may in turn follow the earlier changes of this batch.
+		if err := a.applyBatch(ctx, ops[from:i]); err != nil {
+			return err
+		}
+		await(ctx)
+		from = i
+	}
+	return a.applyBatch(ctx, ops[from:])
+}
+
+func (a *applier) applyBatch(ctx context.Context, ops []op) error {
 	if len(ops) == 0 {
 		return nil
 	}
-	if err := a.resolveConflicts(ctx, ops); err != nil {
-		return a.fail(ctx, err)
+	err := a.resolveConflicts(ctx, ops)
+	for err == nil && len(ops) > 0 {
+		ops, err = a.sendUntilClash(ctx, ops)
 	}
-	if err := a.send(ctx, withChecks(ops), a.answer); err != nil {
+	if err != nil {
 		return a.fail(ctx, err)
 	}
 	return a.classify(ctx)

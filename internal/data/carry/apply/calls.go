@@ -118,9 +118,6 @@ func (c *Calls) apply(ctx context.Context, ch *Change) error {
 	if err := c.rowByRow(ctx); err != nil {
 		return err
 	}
-	if c.clashes.in(ch.Table) {
-		return c.applier.applyAlone(ctx, ch, ch.Key())
-	}
 	return c.applier.change(ctx, ch, ch.Key())
 }
 

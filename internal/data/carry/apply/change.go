@@ -23,6 +23,9 @@ type Change struct {
 	Old, New wal.Tuple
 	// Moved is set when an UPDATE changes the row's key, and so carries the old row.
 	Moved bool
+	// Shared is set if the origin has received another node's change to the row since it inserted the row. The key then
+	// names the same row on all nodes, even if it was set aside.
+	Shared bool
 	// step is the statement of a TRUNCATE that this change represents; see truncate.go.
 	step truncateStep
 	// Raw is the undecoded message, from which the change can be decoded again; nil if there is none.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -25,11 +26,14 @@ import (
 // comparison restores it if it was the winner. A losing row is never deleted while other rows reference it; see parents.go.
 //
 // None of this can be done while a transaction is open on the target. So this pass over the gap ends, and the next pass applies
-// changes one at a time in the tables that have clashes.
+// each change to a table with clashes (a suspect) under a savepoint, so that a clash is resolved where it occurs.
 
 // maxClashes limits how many rows may block one change: at most one for each unique
 // index.
 const maxClashes = 64
+
+// maxWindow limits the suspects in one batch, because a clash has the rest of its batch sent again.
+const maxWindow = 2048
 
 // Clash is the error for a constraint violation on the target, usually a unique violation. If it cannot be resolved, Fault is
 // returned to the operator and Conflict is added to the report.
@@ -68,7 +72,7 @@ func clashID(b *Table, key, other keyset.Key) string {
 
 // Clashes is what a replay remembers about clashes between its passes.
 type Clashes struct {
-	// Tables are the tables with clashes: their changes are applied one by one.
+	// Tables are the tables with clashes: their changes are applied under savepoints.
 	Tables map[topology.TableName]bool
 	// Decidable holds the pairs of rows that the target may resolve, because they can no longer block the other
 	// survivors. After the survivors have exchanged all changes, the same is true of every local row written up to
@@ -81,6 +85,8 @@ type Clashes struct {
 	Rejected func(c *Change, key, other keyset.Key, lost keyset.LostClash)
 	// Referee decides duplicates while the origin is alive. It is nil if the origin is lost.
 	Referee Referee
+	// Order is nil unless the target has other links that may remove a duplicate; see overtaken.go.
+	Order Order
 	// resolved counts the clashes by table. screener is nil until a table is screened; see screen.go.
 	resolved map[topology.TableName]int
 	screener Screener
@@ -97,7 +103,7 @@ func NewClashes() *Clashes {
 	}
 }
 
-// in reports whether the table's changes are applied one by one, because it has had constraint violations (clashes) on the
+// in reports whether the table's changes are applied under savepoints, because it has had constraint violations (clashes) on the
 // target.
 func (c *Clashes) in(b *Table) bool { return len(c.Tables) > 0 && c.Tables[b.Tab.Name] }
 
@@ -105,53 +111,75 @@ func (c *Clashes) ready(b *Table, key keyset.Key, other *schema.OtherRow) bool {
 	return c.Decidable[clashID(b, key, other.ID)] || (c.Until != 0 && other.By.At <= c.Until)
 }
 
-// applyAlone applies one change on its own, and resolves its clashes.
-func (a *applier) applyAlone(ctx context.Context, c *Change, key keyset.Key) error {
-	st, err := a.statementFor(c)
-	if err != nil {
-		return err
+// addSuspect adds a change that may clash to the batch. Batches grow while nothing clashes, so that one duplicate does
+// not cost round trips for every later row of its table.
+func (a *applier) addSuspect(ctx context.Context, c *Change, o op) error {
+	o.suspect = c
+	a.add(o)
+	a.suspects++
+	switch {
+	case a.clashes.Referee == nil: // Removed and Rejected must be called while the change is the current one
+	case c.Moved, c.Kind == wal.MsgTruncate: // the outcome decides the conflicts of later changes
+	case a.suspects < a.window:
+		return a.keepFlowing(ctx)
 	}
-	if err := a.drain(ctx); err != nil {
-		return err
+	a.window = min(4*a.window, maxWindow)
+	return a.drain(ctx)
+}
+
+// sendUntilClash sends statements whose conflicts are decided, in one round trip. If a suspect clashes, it resolves that,
+// and returns the statements that remain to be sent.
+func (a *applier) sendUntilClash(ctx context.Context, ops []op) (rest []op, _ error) {
+	all := make([]op, 0, len(ops))
+	for _, o := range ops {
+		if o.suspect == nil {
+			all = append(all, o)
+			continue
+		}
+		savepoint := op{Kind: wal.MsgBegin, lsn: o.lsn, st: &a.savepoint}
+		release := op{Kind: wal.MsgBegin, lsn: o.lsn, st: &a.release}
+		all = append(all, savepoint, o, release)
 	}
-	exec := func(sql string) error { return a.s.conn.Exec(ctx, sql).Close() }
-	ops := []op{a.op(c, key, st)}
-	if err := a.resolveConflicts(ctx, ops); err != nil {
-		return a.fail(ctx, err)
+	rest = ops
+	err := a.send(ctx, withChecks(all), func(o op, tag pgconn.CommandTag) error {
+		if len(rest) > 0 && o.st == rest[0].st {
+			rest = rest[1:]
+		}
+		return a.answer(o, tag)
+	})
+	if len(rest) == 0 || rest[0].suspect == nil {
+		return nil, err
 	}
-	o := &ops[0]
-	if !a.open {
-		if err := exec("BEGIN"); err != nil {
-			return a.s.wrap(err)
-		}
-		a.open = true
+	a.window = max(a.window/4, 1)
+	o := &rest[0]
+	o.retries++
+	left, err := a.resolveClash(ctx, o.suspect, *o, err)
+	switch {
+	case left:
+		return rest[1:], err
+	case o.retries == maxClashes:
+		return nil, a.tooManyClashes(o)
+	case errors.Is(err, ErrUndecided):
+		return rest, a.resolveGroups(ctx, [][]*op{changesOfRow(rest)})
 	}
-	for range maxClashes {
-		if err := exec("SAVEPOINT healer_row"); err != nil {
-			return a.fail(ctx, a.explain(*o, err))
-		}
-		var written int64
-		refused := a.send(ctx, withChecks([]op{*o}), func(_ op, tag pgconn.CommandTag) error { written += tag.RowsAffected(); return nil })
-		if refused == nil {
-			if err := exec("RELEASE healer_row"); err != nil {
-				return a.fail(ctx, a.explain(*o, err))
-			}
-			a.tally(*o, written)
-			return a.classify(ctx)
-		}
-		done, err := a.resolveClash(ctx, c, *o, refused)
-		if errors.Is(err, ErrUndecided) {
-			err = a.resolveConflicts(ctx, ops)
-		}
-		if err != nil {
-			return a.fail(ctx, err)
-		}
-		if done {
-			return nil
+	return rest, err
+}
+
+// changesOfRow returns the first change, and the later ones of the same row.
+func changesOfRow(ops []op) (same []*op) {
+	for i, o := range ops {
+		if o.Table == ops[0].Table && slices.Equal(o.key, ops[0].key) {
+			same = append(same, &ops[i])
 		}
 	}
-	return a.fail(ctx, a.s.wrap(fmt.Errorf("the replay has stopped before transaction %s, because its row (%s) of table %s conflicts with more than %d existing rows, "+
-		"too many to resolve automatically: the server log names the constraint; change or delete those rows on this node", o.lsn, o.Table.rowName(o.key), o.Table.Rel.Table, maxClashes)))
+	return same
+}
+
+func (a *applier) tooManyClashes(o *op) error {
+	return a.s.wrap(fmt.Errorf("the replay has stopped before transaction %s, because its row (%s) of table %s "+
+		"conflicts with more than %d existing rows, too many to resolve automatically: "+
+		"the server log names the constraint; change or delete those rows on this node",
+		o.lsn, o.Table.rowName(o.key), o.Table.Rel.Table, maxClashes))
 }
 
 // resolveClash resolves a clash within the transaction. It either deletes the blocking row, or skips the change and returns
@@ -168,6 +196,9 @@ func (a *applier) resolveClash(ctx context.Context, c *Change, o op, err error) 
 		return false, err
 	}
 	other := a.blockingRow(ctx, o, refused.pg)
+	if a.givesWay(ctx, o, other) {
+		return false, nil
+	}
 	write := keyset.Stamp{At: o.At, Author: a.s.Target.Origin}
 	var r Decision
 	deferred, err := a.deferDuplicate(ctx, &Clash{Op: o, pg: refused.pg, Other: other})

@@ -79,7 +79,7 @@ func (a *applier) decide(o *op, row conflict.Version, decisions map[*op]Decision
 		ref.SetAside(o.Table.Binding, o.key)
 		o.leftOut = true
 		return conflict.Yields, r.Why, nil
-	case ref != nil && row.Stamp.Author != a.s.Target.Origin && ref.Aside(o.Table.Binding, o.key) && !a.uncommitted[rowID(o.Table, o.key)]:
+	case row.Stamp.Author != a.s.Target.Origin && a.aside(o):
 		o.leftOut = true
 		if o.Kind == wal.MsgDelete || o.To != nil {
 			return conflict.Yields, conflict.Withdrawn, nil
@@ -88,6 +88,15 @@ func (a *applier) decide(o *op, row conflict.Version, decisions map[*op]Decision
 	}
 	meeting, why := a.decideByPolicy(o, row)
 	return meeting, why, nil
+}
+
+// aside reports whether a change is meant for a row that has lost its key to the target's row.
+func (a *applier) aside(o *op) bool {
+	ref := a.clashes.Referee
+	if ref == nil || o.shared {
+		return false
+	}
+	return ref.Aside(o.Table.Binding, o.key) && !a.uncommitted[rowID(o.Table, o.key)]
 }
 
 // noteAuthor records whether the key belongs to the origin's row or the target's after a change. The transaction is still open,
@@ -160,6 +169,9 @@ func (a *applier) decideClash(ctx context.Context, refused *refusedError, other 
 func (c *Clash) Duplicate() bool {
 	return c.pg.Code == db.UniqueViolation && c.Other != nil && !c.Op.Table.Whole && c.Op.Kind != wal.MsgTruncate
 }
+
+// Unique reports whether the clash is a unique violation, even if the other row has gone since.
+func (c *Clash) Unique() bool { return c.pg.Code == db.UniqueViolation }
 
 // Invalid reports whether a row with a key was rejected for its own values, by NOT NULL or a CHECK constraint.
 func (c *Clash) Invalid() bool {

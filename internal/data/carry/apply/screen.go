@@ -14,9 +14,9 @@ import (
 	"healer/topology"
 )
 
-// Resolving one clash costs about ten round trips when changes are applied one at a time. So a table with many clashes goes
-// back to batches, which are screened: the INSERTs that would clash are found in advance and deferred together. If a clash
-// still occurs, the table's changes are applied one at a time for the rest of the replay.
+// Resolving one clash costs about ten round trips at its savepoint. So a table with many clashes goes back to
+// plain batches, which are screened: the INSERTs that would clash are found in advance and deferred together. If a clash
+// still occurs, the table's changes are applied under savepoints for the rest of the replay.
 
 // screenAfter is the number of clashes in a table from which its batches are screened.
 const screenAfter = 8

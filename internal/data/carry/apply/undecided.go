@@ -22,7 +22,7 @@ const (
 	// undecidedMark identifies the error message of such an INSERT.
 	undecidedMark = "healer_unruled "
 	// maxRestarts is how many passes may end with ErrUndecided for one table. After that its changes are applied and retried
-	// one at a time, because a large transaction might otherwise never get through.
+	// under savepoints, because a large transaction might otherwise never get through.
 	maxRestarts = 3
 )
 

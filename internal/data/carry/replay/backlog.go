@@ -42,6 +42,7 @@ func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Bac
 	gap.Source = gap.Origin
 	if backlog.Settlement != nil {
 		clashes.Referee = backlog
+		clashes.Order = duplicate.NewOrder(backlog)
 	}
 	var emptyEnd topology.LSN
 	var dropped droppedObjects
@@ -97,7 +98,7 @@ func (l *backlogPass) pass(ctx context.Context, stream *wal.Stream, gap Gap, rep
 		return errAgain
 	}
 	c, clashed := errors.AsType[*apply.Clash](err)
-	if clashed && l.settles() && c.Duplicate() && !clashes.Tables[c.Op.Table.Tab.Name] {
+	if clashed && l.settles() && c.Unique() && !clashes.Tables[c.Op.Table.Tab.Name] {
 		clashes.Tables[c.Op.Table.Tab.Name] = true
 		return errAgain
 	}
@@ -124,6 +125,7 @@ func (l *backlogPass) take(ctx context.Context, m *wal.Change) error {
 	}
 	switch m.Kind {
 	case wal.MsgBegin: // >= below: the progress is the end of a commit record, where the next one may start
+		duplicate.Enter(l.backlog, m.Tx.CommitLSN)
 		own := m.Tx.Origin == ""
 		l.tx = transaction{
 			lsn: m.Tx.CommitLSN, time: m.Tx.Time, origin: m.Tx.Origin,
@@ -230,9 +232,6 @@ func (l *backlogPass) foreign(ctx context.Context, m *wal.Change) error {
 		return nil
 	}
 	if err != nil || !l.backlog.Follows(c) {
-		return err
-	}
-	if err := l.calls.Drain(ctx); err != nil { // decide the origin's earlier changes to the row first
 		return err
 	}
 	l.backlog.Foreign(c, l.stamp())

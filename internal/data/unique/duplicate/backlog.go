@@ -2,6 +2,7 @@ package duplicate
 
 import (
 	"hash/maphash"
+	"time"
 
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/keyset"
@@ -21,11 +22,18 @@ type Backlog struct {
 	// born holds the hashes of the keys that the provider has given to rows. The value is true if the key is set aside. A hash
 	// collision only costs an extra comparison.
 	born map[uint64]bool
-	seed maphash.Seed
+	// shared has, for keys in born, the transaction in which the provider first received another node's change to the row.
+	// current is the transaction that is being read. Conflicts are decided later, a batch at a time.
+	shared  map[uint64]topology.LSN
+	current topology.LSN
+	seed    maphash.Seed
 	// tables are the tables that have keys in born, that is, keys that the provider has given to rows.
 	tables map[topology.TableName]bool
 	// optionalMarks counts the duplicates that were recorded on the server only to save time; see mostOptionalMarks.
 	optionalMarks int
+	// others are the subscriber's other links, and waited is how long the backlog has waited for them; see overtaken.go.
+	others []OtherLink
+	waited time.Duration
 }
 
 var _ apply.Referee = (*Backlog)(nil)
@@ -33,7 +41,7 @@ var _ apply.Referee = (*Backlog)(nil)
 // Backlog returns the Backlog of a link that Healer took over at the LSN from.
 func (s *Settlement) Backlog(provider, node string, from topology.LSN) *Backlog {
 	return &Backlog{
-		Settlement: s, provider: provider, node: node, Read: from,
+		Settlement: s, provider: provider, node: node, Read: from, shared: map[uint64]topology.LSN{},
 		born: map[uint64]bool{}, seed: maphash.MakeSeed(), tables: map[topology.TableName]bool{},
 	}
 }
@@ -50,8 +58,8 @@ func (l *Backlog) Aside(b *wal.Binding, key keyset.Key) bool { return l.born[l.h
 
 // SetsAside reports whether a backlog has a key that is set aside.
 func SetsAside(l *Backlog) bool {
-	for _, aside := range l.born {
-		if aside {
+	for id, aside := range l.born {
+		if aside && (l.shared[id] == 0 || l.shared[id] >= l.Read) {
 			return true
 		}
 	}
@@ -60,10 +68,15 @@ func SetsAside(l *Backlog) bool {
 
 // Contest records a row that may now differ between the nodes. It implements apply.Referee.
 func (l *Backlog) Contest(b *wal.Binding, key keyset.Key, deleted *keyset.Stamp) {
+	l.contesting.Lock()
+	defer l.contesting.Unlock()
 	if row := l.contest(b, key, l.provider); deleted != nil {
 		row.Deleted(*deleted)
 	}
 }
+
+// Enter tells a backlog the commit LSN of the transaction whose changes follow.
+func Enter(l *Backlog, commit topology.LSN) { l.current = commit }
 
 // Own records a change that originated on the provider. If an earlier attempt has already applied it, its conflicts are unknown,
 // so its row is compared afterwards.
@@ -74,12 +87,17 @@ func (l *Backlog) Own(c *apply.Change, by keyset.Stamp, applied bool) {
 	if applied {
 		l.contestChange(c, by)
 	}
+	if len(l.shared) > 0 && c.Kind != wal.MsgInsert {
+		since, shared := l.shared[l.hash(c.Table.Binding, c.Key())]
+		c.Shared = shared && since < l.current // a pass may read the same transactions again
+	}
 	if c.Kind != wal.MsgInsert && !c.Moved {
 		return
 	}
 	if key, ok := c.MovedTo(); ok {
 		id := l.hash(c.Table.Binding, key)
 		l.born[id], l.tables[c.Table.Rel.Table] = l.born[id] || applied, true
+		delete(l.shared, id)
 	}
 }
 
@@ -99,7 +117,9 @@ func (l *Backlog) Follows(c *apply.Change) bool {
 // subscriber may have skipped that change because it lacked the row. From now on the key no longer refers to a row that only
 // the provider has.
 func (l *Backlog) Foreign(c *apply.Change, by keyset.Stamp) {
-	l.born[l.hash(c.Table.Binding, c.Key())] = false
+	if id := l.hash(c.Table.Binding, c.Key()); l.shared[id] == 0 {
+		l.shared[id] = l.current
+	}
 	l.contestChange(c, by)
 }
 

@@ -50,6 +50,8 @@ func (l *Backlog) admit(ctx context.Context, b *wal.Binding, rows int) error {
 
 // Keys implements apply.Referee.
 func (l *Backlog) Keys(ctx context.Context, b *wal.Binding, keys []keyset.Key) ([]apply.Decision, error) {
+	l.deciding.Lock()
+	defer l.deciding.Unlock()
 	on, err := l.sides(ctx, b)
 	if err != nil {
 		return nil, err
@@ -168,6 +170,8 @@ func (c collision) date(ctx context.Context, node string, row int) error {
 
 // Unique implements apply.Referee.
 func (l *Backlog) Unique(ctx context.Context, b *wal.Binding, key keyset.Key, at int64, other *schema.OtherRow) (r apply.Decision, err error) {
+	l.deciding.Lock()
+	defer l.deciding.Unlock()
 	c := collision{b: b, value: other.Value, change: keyset.Stamp{At: at, Author: l.provider}, keys: []keyset.Key{key, other.ID}}
 	c.on, err = l.sides(ctx, b)
 	if err != nil || c.on[l.provider] == nil {
@@ -256,6 +260,8 @@ func (l *Backlog) decideValue(ctx context.Context, c collision) (apply.Decision,
 		if r.Wins {
 			loser = presentRow
 		}
+		l.contesting.Lock()
+		defer l.contesting.Unlock()
 		l.contest(c.b, c.keys[loser], "").NoteLostClash(keyset.LostClash{Write: rivals[loser].Write(), To: rivals[1-loser].Write()})
 	}
 	return r, nil

@@ -26,6 +26,8 @@ func (l *Backlog) Screens(table topology.TableName) bool { return Defers(l.Settl
 
 // Screen implements apply.Screener. It does not check whether the provider still has the values; a later Review does.
 func (l *Backlog) Screen(ctx context.Context, conn *pgconn.PgConn, b *wal.Binding, rows []apply.NewRow) ([]*apply.Obstacle, error) {
+	l.deciding.Lock()
+	defer l.deciding.Unlock()
 	on, err := l.sides(ctx, b)
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
@@ -18,8 +19,12 @@ import (
 const maxContested = 200_000
 
 // Settlement decides the duplicates that have stopped links between live nodes, and collects the rows that may differ
-// afterwards (the contested rows). It only reads. It is not safe for concurrent use.
+// afterwards (the contested rows). It only reads. Its Backlogs may be applied at the same time; nothing else is
+// safe for concurrent use.
 type Settlement struct {
+	// deciding is held while a Backlog uses the sessions of nodes, and contesting while one adds a contested row.
+	deciding, contesting sync.Mutex
+
 	nodes []*party
 	rules Rules
 	lists lists
@@ -107,7 +112,7 @@ func (s *Settlement) contest(b *wal.Binding, key keyset.Key, source string) *key
 func (s *Settlement) contestRow(name topology.TableName, columns []string, key keyset.Key, source string) *keyset.Row {
 	tab := s.Contested.Table(name, columns)
 	if tab.Whole || !slices.Equal(tab.Columns, columns) || s.Contested.Len() >= maxContested {
-		s.ContestTable(name)
+		s.fresh[name] = nil
 		return &keyset.Row{}
 	}
 	if _, known := s.fresh[name]; !known {
@@ -120,7 +125,11 @@ func (s *Settlement) contestRow(name topology.TableName, columns []string, key k
 }
 
 // ContestTable records that any row of a table may differ.
-func (s *Settlement) ContestTable(name topology.TableName) { s.fresh[name] = nil }
+func (s *Settlement) ContestTable(name topology.TableName) {
+	s.contesting.Lock()
+	defer s.contesting.Unlock()
+	s.fresh[name] = nil
+}
 
 // Fresh returns the rows that were contested since the last call. A set without Keys stands for all rows
 // of its table, which Contested does not have.
