@@ -88,12 +88,7 @@ func newFarLab(ctx context.Context, t *testing.T, far string, trips *localpg.Tri
 		proxy.Count(trips)
 		return fmt.Sprintf("host=127.0.0.1 port=%d user=postgres dbname=app", proxy.Port())
 	})
-	pgtest.Eventually(t, time.Minute, "all providers are known", func() error {
-		if !l.Engine.ObserveAll(ctx).ProvidersKnown() {
-			return errors.New("not yet")
-		}
-		return nil
-	})
+	awaitProviders(ctx, l)
 	l.Must(errors.Join(l.Engine.CreateSeed(ctx, "n2", "n3"), l.Engine.Promote(ctx, "n2", "n3")))
 	return l
 }

@@ -92,12 +92,7 @@ func knownLab(t *testing.T, schema ...string) (context.Context, workflowtest.Lab
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
 	l := workflowtest.With(ctx, t, localpg.Options{Schema: schema})
-	pgtest.Eventually(t, time.Minute, "all providers are known", func() error {
-		if !l.Engine.ObserveAll(ctx).ProvidersKnown() {
-			return errors.New("not yet")
-		}
-		return nil
-	})
+	awaitProviders(ctx, l)
 	return ctx, l
 }
 

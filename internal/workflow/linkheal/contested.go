@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -21,6 +20,10 @@ const (
 	// contestedRounds is enough rounds of comparison to confirm a missing row, resolve a conflict over its unique value, and
 	// repair both rows.
 	contestedRounds = 10
+	// holdLimit is how long links on which clients write stay taken over once their backlogs are applied.
+	holdLimit = 3 * time.Second
+	// asideBarriers are granted in any case if two rows have one key. They suffice to replace what is left of the loser.
+	asideBarriers = 3
 	// haltedPoll is how often a wait checks whether a subscription that PostgreSQL has disabled works again.
 	haltedPoll = 100 * time.Millisecond
 )
@@ -33,17 +36,22 @@ func (s *attempt) confirm(ctx context.Context) error {
 		deliver = s.deliver
 	}
 	err := deliver(ctx)
+	if err == nil && slices.ContainsFunc(s.links, (*takenLink).setsAside) {
+		// Clients could write a losing row until it was replaced, and no apply worker may get those changes.
+		err = deliver(ctx)
+	}
 	if err != nil && !s.options.CompareLater && ctx.Err() == nil {
 		s.resolveMarked(ctx, nil)
 		s.unresolved = err
 	}
+	barrier := s.briefly(s.exchange)
 	for round := 0; err == nil && !s.options.CompareLater && round < confirmations; round++ {
-		s.resolveMarked(ctx, s.exchange)
+		s.resolveMarked(ctx, barrier)
 		sets := s.duplicates.Fresh()
 		if len(sets) == 0 {
 			break
 		}
-		sets, err = s.compareContested(ctx, sets)
+		sets, err = s.compareContested(ctx, sets, barrier)
 		s.uncompared = append(s.uncompared, sets...)
 	}
 	for _, l := range s.links {
@@ -55,6 +63,27 @@ func (s *attempt) confirm(ctx context.Context) error {
 		s.Log.Warn("cannot compare the rows of resolved duplicates now; they will be compared later", "error", err)
 	}
 	return ctx.Err()
+}
+
+// errHeldTooLong ends the work on rows, which the agents continue after the links are handed back.
+var errHeldTooLong = errors.New("clients keep writing, so the subscriptions are enabled first")
+
+// briefly returns a barrier that fails after holdLimit if clients are writing. Their changes flow only in bursts while a
+// link is taken over, which causes new conflicts and so more rows to compare.
+func (s *attempt) briefly(barrier bykey.Barrier) bykey.Barrier {
+	if s.options.Keep != "" || s.options.Migrated { // a later comparison would not know what this one does
+		return barrier
+	}
+	began, applied, calls := time.Now(), s.applied, 0
+	return func(ctx context.Context) error {
+		calls++
+		overdue := s.applied > applied && time.Since(began) > holdLimit
+		needed := calls <= asideBarriers && slices.ContainsFunc(s.links, (*takenLink).setsAside)
+		if overdue && !needed {
+			return errHeldTooLong
+		}
+		return barrier(ctx)
+	}
 }
 
 // resolveMarked resolves the duplicates that were skipped and recorded on the servers. A failure blocks no link: the records stay
@@ -71,9 +100,9 @@ func (s *attempt) resolveMarked(ctx context.Context, barrier bykey.Barrier) {
 
 // compareContested compares and repairs the contested rows, and returns the sets that it could not make equal. Tables that are
 // only partly replicated, or still being copied, are left to a later comparison.
-func (s *attempt) compareContested(ctx context.Context, sets []bykey.RowSet) ([]bykey.RowSet, error) {
+func (s *attempt) compareContested(ctx context.Context, sets []bykey.RowSet, barrier bykey.Barrier) ([]bykey.RowSet, error) {
 	res, err := rowsync.Run(ctx, s.Group(s.options.Nodes...).WithLinks(s.pairs()), rowsync.Touched(s.duplicates.Contested), rowsync.Mode{
-		Permit: s.Repair, Duplicate: s.duplicates.Duplicate, Options: rowsync.Options{Repair: true, Rounds: contestedRounds, Barrier: s.exchange},
+		Permit: s.Repair, Duplicate: s.duplicates.Duplicate, Options: rowsync.Options{Repair: true, Rounds: contestedRounds, Barrier: barrier},
 	})
 	s.compared, s.repaired = res.Rows, s.repaired+res.Repaired
 	s.conflicts.Merge(res.Conflicts)
@@ -95,32 +124,6 @@ func (s *attempt) pairs() []engine.Pair {
 		_, may := n.UnknownTo(p.From)
 		return !reads && !may
 	})
-}
-
-// exchange returns when every node of the attempt has applied what the others had committed. It applies the changes of the links
-// that Healer has taken over, and waits for the apply workers of the other links. If one of those stops at a duplicate, exchange
-// takes that link over too: a third node fails on whichever of the two rows it receives second.
-func (s *attempt) exchange(ctx context.Context) error {
-	for {
-		if err := s.deliver(ctx); err != nil {
-			return err
-		}
-		others := slices.DeleteFunc(s.pairs(), func(p engine.Pair) bool {
-			return slices.ContainsFunc(s.links, func(l *takenLink) bool { return l.Pair == p })
-		})
-		blocked, err := s.awaitOthers(ctx, others)
-		if len(blocked) == 0 {
-			return err
-		}
-		for _, l := range blocked {
-			if s.options.Only != "" && l.To != s.options.Only {
-				return fmt.Errorf("replication from %s to %s has also stopped at a duplicate key, which holds up the rebuild of %s: run healer link heal first", l.From, l.To, s.options.Only)
-			}
-			if err := s.takeOver(ctx, l.Pair, l.Subscription); err != nil {
-				return err
-			}
-		}
-	}
 }
 
 // AwaitEnabled retries a wait for replication (barrier) that fails because PostgreSQL has disabled a subscription, in the

@@ -3,20 +3,24 @@ package linkheal
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"healer/internal/data/server/wal"
 	"healer/internal/data/unique/unblock"
+	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
 )
 
 const (
-	// exchangeLimit is how long an attempt waits for the links that it has not taken over. The links that it has taken over
-	// are stopped meanwhile.
+	// exchangeLimit is how long an attempt waits for the links that it has not taken over.
 	exchangeLimit = 20 * time.Second
 	// failuresToGiveUp is the number of apply worker failures after which the attempt stops waiting. A single failure may just
 	// be a broken connection.
 	failuresToGiveUp = 2
+	// progressPoll is how often a change that has overtaken another checks whether that has arrived.
+	progressPoll = 10 * time.Millisecond
 )
 
 // awaitOthers waits until the links have caught up, or returns those that the attempt has to take over. It does not wait for a
@@ -66,4 +70,43 @@ func (r *Resolver) KeepsFailing(ctx context.Context, l Stopped, first map[Stoppe
 		first[l] = n
 	}
 	return n-first[l] >= failuresToGiveUp
+}
+
+// otherLink implements duplicate.OtherLink.
+type otherLink struct {
+	resolver *Resolver
+	node     string
+	sub      topology.Subscription
+}
+
+// otherLinks returns the links that can be expected to bring a node the changes of other providers during the attempt.
+func (s *attempt) otherLinks(n topology.NodeState, provider string) (out []otherLink) {
+	for _, sub := range n.Subscriptions {
+		live := sub.Provider != provider && slices.Contains(s.options.Nodes, sub.Provider)
+		healed := sub.Halted || sub.TakenOver() && s.options.adopts(sub.Takeover.Cause)
+		if live && (sub.Enabled || healed) {
+			out = append(out, otherLink{s.resolver, n.Name, sub})
+		}
+	}
+	return out
+}
+
+func (l otherLink) Next(ctx context.Context) (*wal.Stream, error) {
+	from, err := l.resolver.engine.Progress(ctx, l.node, l.sub.Origin, false)
+	if err != nil {
+		return nil, err
+	}
+	return l.resolver.Next(ctx, l.node, l.sub, from)
+}
+
+func (l otherLink) Await(ctx context.Context, commit topology.LSN) (topology.LSN, error) {
+	for {
+		progress, err := l.resolver.engine.Progress(ctx, l.node, l.sub.Origin, false)
+		if err != nil || progress > commit {
+			return progress, err
+		}
+		if err := postgres.Pause(ctx, progressPoll); err != nil {
+			return 0, err
+		}
+	}
 }

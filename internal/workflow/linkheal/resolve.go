@@ -12,7 +12,6 @@ import (
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/server/db"
-	"healer/internal/data/server/wal"
 	"healer/internal/data/unique/duplicate"
 	"healer/internal/workflow/step"
 	"healer/postgres"
@@ -57,8 +56,10 @@ type takenLink struct {
 // did not read the WAL from the LSN in the mark on. A link that was taken over for a migration is never held, because healer link
 // heal could not answer its question.
 func (l *takenLink) held() bool {
-	return Undecided(l.stopped) && l.mark.Cause == topology.CauseDuplicateKey && l.session.Progress() > l.mark.From && duplicate.SetsAside(l.backlog)
+	return Undecided(l.stopped) && l.mark.Cause == topology.CauseDuplicateKey && l.session.Progress() > l.mark.From && l.setsAside()
 }
+
+func (l *takenLink) setsAside() bool { return duplicate.SetsAside(l.backlog) }
 
 // Resolve applies the backlogs of the links, decides the duplicates in them, compares the affected rows on the nodes, and hands
 // the links back to their subscriptions. It also resolves the duplicates that are recorded on the servers, but fails because of
@@ -156,6 +157,9 @@ func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription s
 		return postgres.Wrap(n.Name, err)
 	}
 	l.backlog = s.duplicates.Backlog(pair.From, pair.To, l.mark.From)
+	for _, other := range s.otherLinks(n, pair.From) {
+		duplicate.WaitFor(l.backlog, other)
+	}
 	s.links = append(s.links, l)
 	if !s.options.Migrated {
 		return nil
@@ -166,23 +170,6 @@ func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription s
 	}
 	l.gap.Migrated, l.gap.Books, l.gap.Dropping = true, &replay.Books{Conn: catalog}, s.options.Dropping
 	return postgres.Wrap(pair.From, db.Configure(ctx, catalog, db.TextSettings()))
-}
-
-// deliver applies what the links' providers have committed so far. A link that stops does not block the others.
-func (s *attempt) deliver(ctx context.Context) error {
-	for _, l := range s.links {
-		report, err := replay.ReplayBacklog(ctx, l.session, l.backlog, l.gap, func(ctx context.Context, from topology.LSN) (*wal.Stream, error) {
-			stream, err := s.resolver.Next(ctx, l.To, l.sub, from)
-			return stream, postgres.Wrap(l.From, err)
-		})
-		s.applied += report.Applied
-		s.conflicts.Merge(report.Conflicts)
-		l.stopped = postgres.Wrap(l.To, err)
-		if transient(ctx, l.stopped) {
-			return l.stopped
-		}
-	}
-	return s.stopped()
 }
 
 // stopped is the error of the first link that has one.
