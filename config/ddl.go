@@ -24,6 +24,8 @@ type Schema struct {
 	OutsideReaders []string
 	// Triggers is the key ddl_triggers: event triggers in the database replicate schema changes in order with the rows.
 	Triggers bool
+	// Unordered is row_order: false, with which they do not keep the changes of each row in their order.
+	Unordered bool
 }
 
 func schemaSection(s *Schema) func(value) {
@@ -42,6 +44,11 @@ func schemaSection(s *Schema) func(value) {
 			}},
 			{name: "trust", read: roleNames(&s.Trust)},
 			{name: "outside_readers", read: slotNames(&s.OutsideReaders)},
+			{name: "row_order", read: func(v value) {
+				ordered := true
+				yesNo(&ordered)(v)
+				s.Unordered = !ordered
+			}},
 		})
 	}
 }

@@ -101,6 +101,8 @@ type Subscription struct {
 	SynchronousCommit string `json:"-"`
 	// Streams is set if the subscription's option streaming is on or parallel.
 	Streams bool `json:"-"`
+	// Overtaken has the marks which say that the node has applied changes ahead of earlier ones of the provider.
+	Overtaken []string `json:"-"`
 	// Stores has a mark for each file in which the node's agent may have commits that it has confirmed to the provider, beyond Progress.
 	Stores []string `json:"-"`
 }

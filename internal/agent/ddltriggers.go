@@ -46,7 +46,7 @@ func (d *schemaSync) keepTriggers(ctx context.Context) {
 		case err != nil:
 			again = time.Now().Add(triggersRetried)
 			if err.Error() != reported && ctx.Err() == nil {
-				d.log.Warn("cannot set up the event triggers, so schema changes are replicated later, by comparing the catalogs", "error", err)
+				d.log.Warn("cannot set up the event triggers completely; healer doctor says what that affects", "error", err)
 			}
 			reported = err.Error()
 		case changed && m.Settings.Record && !journal.Recordable(m.Nodes):

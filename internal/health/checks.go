@@ -70,6 +70,7 @@ func table() []entry {
 		{eachNode(schemaRights), doctor},
 		{eachNode(unfitRelease), doctor},
 		{eachNode(triggers), doctor},
+		{eachNode(rowOrder), doctor},
 		{eachNode(unrecorded), status},
 		{eachNode(readmitRights), doctor},
 		{eachNode(primaryRights), doctor},

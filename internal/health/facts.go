@@ -86,6 +86,8 @@ type Server struct {
 	Journal *journal.State `json:"-"`
 	// Readers are those outside the mesh that get the journal's rows. They are read with Journal.
 	Readers journal.Readers `json:"-"`
+	// Unordered are the tables that have yet to get the triggers which keep their rows in order.
+	Unordered []journal.Table `json:"-"`
 	// CannotSubscribe is why Healer's role could not recreate the node's subscriptions. It is read if agents are configured to
 	// readmit nodes.
 	CannotSubscribe *topology.Fault `json:"-"`

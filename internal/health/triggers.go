@@ -23,8 +23,12 @@ func noTriggersKey(f Facts) []Finding {
 	} else if s.Heal != config.HealSchema {
 		keys += " and `schema: {heal: auto}`"
 	}
+	detail := "migrations are not replicated in order with the row changes"
+	if mayOvertake(f.Config) {
+		detail += ", and " + overtakingRisk
+	}
 	return []Finding{{
-		Code: "no_ddl_triggers", Severity: Info, Detail: "migrations are not replicated in order with the row changes",
+		Code: "no_ddl_triggers", Severity: Info, Detail: detail,
 		Remedy: "add " + keys + " to the configuration file, run the SQL that healer grants prints, and reload the agents: docs/migrations.md#switch-it-on",
 	}}
 }

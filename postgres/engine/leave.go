@@ -144,6 +144,9 @@ func parsedSubject(database, name string) string {
 	if s, ok := term.ParseStore(database, name); ok {
 		return s.Provider
 	}
+	if node, ok := term.ParseOvertaken(database, name); ok {
+		return node
+	}
 	if node, ok := term.ParseTail(database, name); ok {
 		return node
 	}

@@ -240,6 +240,9 @@ func (e *Engine) exported(d Dialect, node, database string, subs []Subscription,
 			if store, is := term.ParseStore(database, name); is && store.Subscription == s.ID {
 				out[i].Stores = append(out[i].Stores, name)
 			}
+			if provider, is := term.ParseOvertaken(database, name); is && provider == out[i].Provider {
+				out[i].Overtaken = append(out[i].Overtaken, name)
+			}
 		}
 		if info, err := conninfo.ParseStored(s.ConnInfo); err == nil {
 			out[i].Application = info.Get("application_name")

@@ -45,8 +45,8 @@ type Applier struct {
 	Overdue bool
 	// Copying: pglogical or Spock is making the initial copy of the tables, and is not streaming yet.
 	Copying bool
-	// Migrating: it or another worker of the subscription is running a recorded schema change, which may write
-	// nothing for a long time.
+	// Migrating: it or another worker of the subscription is running a recorded schema change, or waits for the
+	// earlier changes of another node. Either may write nothing for a long time.
 	Migrating bool
 	// Locked is the process id of a worker that is waiting for another session's lock; 0 if there is none.
 	Locked int
@@ -74,7 +74,7 @@ const pulseFields = `'inserted', pg_current_wal_insert_lsn(),
 		LEFT JOIN pg_stat_activity a ON a.pid = s.active_pid LEFT JOIN pg_stat_replication_slots t ON t.slot_name = s.slot_name
 		WHERE s.database = current_database() AND NOT s.temporary),
 	'processes', (SELECT jsonb_object_agg(pid, jsonb_build_object('class', wait_event_type, 'writing', backend_xid IS NOT NULL,
-			'migrating', application_name = 'healer: schema change'))
+			'migrating', starts_with(application_name, 'healer: ')))
 		FROM pg_stat_activity WHERE datname = current_database() AND backend_type <> 'client backend'),
 	'timeout', (SELECT setting::float8 / 1000 FROM pg_settings WHERE name = 'wal_receiver_timeout'),
 	'no_room', (SELECT count(pid) >= current_setting('max_logical_replication_workers')::int FROM pg_stat_subscription)

@@ -9,6 +9,7 @@ import (
 	"healer/config"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/migration/drift"
+	"healer/internal/data/migration/journal"
 	"healer/internal/data/sequences"
 	"healer/internal/health"
 	"healer/internal/mesh"
@@ -101,6 +102,9 @@ func (s Survey) readNode(ctx context.Context, n topology.NodeState, obs topology
 		return err
 	}
 	err = s.readJournal(limited, n, obs, &into.Server)
+	if j := into.Journal; err == nil && j != nil && j.Settings.Origins != nil {
+		into.Unordered, err = journal.Misordered(limited, s.Servers[n.Name], true)
+	}
 	if err != nil {
 		return err
 	}

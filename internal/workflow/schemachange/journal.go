@@ -20,6 +20,7 @@ func Journal(c *config.Config, servers map[string]*postgres.Server, obs topology
 	m.Settings.Roles, m.Settings.LocalRoles = c.Roles.Follow && m.ReadOnly, c.Roles.Local
 	if !m.ReadOnly {
 		m.Settings.Places = sequences.PlacesFor(len(c.Nodes))
+		m.Ordered = len(c.Nodes) > 2 && !c.Schema.Unordered
 	}
 	return m
 }

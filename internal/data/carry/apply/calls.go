@@ -50,6 +50,8 @@ type Calls struct {
 	// aborted is set by an error that ends the replay: nothing may be applied after the
 	// transaction that failed.
 	aborted bool
+	// peers has how far the target is known to have applied the transactions of third nodes.
+	peers map[string]topology.LSN
 }
 
 // New prepares the session for one pass over the gap, that is, one attempt to apply its transactions from the stream. Changes are
@@ -57,7 +59,7 @@ type Calls struct {
 func New(s *Session, report *Report, known *Clashes) *Calls {
 	a := newApplier(s, report, known)
 	return &Calls{
-		applier: a, program: newProgram(),
+		applier: a, program: newProgram(), peers: map[string]topology.LSN{},
 		cur: newBatch(), spare: newBatch(), penalty: 1, part: a.partBytes, noPrograms: known.Referee != nil,
 	}
 }

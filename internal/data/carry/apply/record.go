@@ -21,7 +21,10 @@ func (c *Calls) Record(ctx context.Context, row wal.Tuple) error {
 		return c.noteError(err)
 	}
 	c.program = newProgram()
-	return c.noteError(c.record(ctx, row))
+	err := c.record(ctx, row)
+	c.indexes = schema.Indexes{}
+	c.s.ForgetTables()
+	return c.noteError(err)
 }
 
 func (a *applier) record(ctx context.Context, row wal.Tuple) error {
@@ -32,7 +35,6 @@ func (a *applier) record(ctx context.Context, row wal.Tuple) error {
 	if err := a.drain(ctx); err != nil {
 		return err
 	}
-	a.indexes = schema.Indexes{}
 	if err := a.s.record(ctx, row); err != nil {
 		return a.fail(ctx, a.explainRecord(err))
 	}
@@ -42,7 +44,6 @@ func (a *applier) record(ctx context.Context, row wal.Tuple) error {
 // record inserts the journal row, whose trigger runs the DDL, and deletes it again. Whatever the trigger writes thus lies
 // between the INSERT and the DELETE in the target's WAL, as it does with an apply worker.
 func (s *Session) record(ctx context.Context, row wal.Tuple) error {
-	s.ForgetTables()
 	table, batch := schema.QuoteTable(schema.Journal()), &pgconn.Batch{}
 	batch.ExecParams("INSERT INTO "+table+" VALUES ($1, $2)", [][]byte{row[0].Text, row[1].Text}, nil, nil, nil)
 	batch.ExecParams("DELETE FROM ONLY "+table+" WHERE id = $1", [][]byte{row[0].Text}, nil, nil, nil)

@@ -29,7 +29,7 @@ type backlogPass struct {
 	// unsubscribed has the tables whose changes are ignored.
 	unsubscribed map[topology.TableName]bool
 	// end is the end LSN of the last transaction read. emptyEnd is that of the last transaction which, because of a migration,
-	// had nothing left to apply.
+	// may have had nothing left to apply.
 	end, emptyEnd topology.LSN
 }
 
@@ -68,9 +68,10 @@ func ReplayBacklog(ctx context.Context, s *apply.Session, backlog *duplicate.Bac
 	return report, err
 }
 
-// Stored is ReplayBacklog for the transactions of a lost node that was the only one written to, read from the given LSN on. They
-// cannot meet a duplicate, so it remembers no row.
+// Stored is ReplayBacklog for the transactions of a lost node, read from the given LSN on. It remembers no row. With
+// gap.Settle, it resolves a duplicate as Replay does.
 func Stored(ctx context.Context, s *apply.Session, gap Gap, from topology.LSN, open func(context.Context, topology.LSN) (*wal.Stream, error)) (apply.Report, error) {
+	gap.Again = func(ctx context.Context) (*wal.Stream, error) { return open(ctx, from) }
 	return ReplayBacklog(ctx, s, &duplicate.Backlog{Read: from}, gap, open)
 }
 
@@ -101,6 +102,12 @@ func (l *backlogPass) pass(ctx context.Context, stream *wal.Stream, gap Gap, rep
 	if clashed && l.settles() && c.Unique() && !clashes.Tables[c.Op.Table.Tab.Name] {
 		clashes.Tables[c.Op.Table.Tab.Name] = true
 		return errAgain
+	}
+	if clashed && gap.Settle != nil {
+		l.known = &passMemory{Clashes: clashes}
+		if again, stuck := l.clashed(ctx, l.session, c); again || stuck != nil {
+			return cmp.Or(stuck, errAgain)
+		}
 	}
 	if clashed && gap.Migrated && c.Invalid() && l.invalid.add(c) {
 		l.backlog.Contest(c.Op.Table.Binding, c.Row(), nil)
@@ -265,11 +272,11 @@ func (l *backlogPass) truncateOwn(ctx context.Context, m *wal.Change) error {
 // the progress is moved back, and the backlog is read again.
 func (l *backlogPass) commit(ctx context.Context, end topology.LSN) error {
 	l.end = end
+	if l.tx.apply && l.reshaper != nil {
+		l.emptyEnd = end
+	}
 	switch {
 	case !l.tx.touched:
-		if l.tx.apply && l.reshaper != nil {
-			l.emptyEnd = end
-		}
 		return nil
 	case l.tx.apply:
 		l.calls.EndAt(end)

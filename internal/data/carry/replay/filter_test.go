@@ -211,4 +211,6 @@ func sorted(t *testing.T, touched *keyset.Touched, name topology.TableName) iter
 
 func (s *script) Record(context.Context, wal.Tuple) error { return nil }
 
+func (s *script) KeepOrder(context.Context, wal.After, bool) error { return nil }
+
 func (s *script) Subscribed(context.Context, topology.TableName) (bool, error) { return false, nil }

@@ -250,4 +250,6 @@ func TestRecordedStreamIsCarriedWhole(t *testing.T) {
 
 func (b *builder) Record(context.Context, wal.Tuple) error { return nil }
 
+func (b *builder) KeepOrder(context.Context, wal.After, bool) error { return nil }
+
 func (b *builder) Subscribed(context.Context, topology.TableName) (bool, error) { return false, nil }

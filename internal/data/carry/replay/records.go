@@ -38,6 +38,22 @@ func (r *replay) record(ctx context.Context, m *wal.Change) error {
 	return r.target.Record(ctx, m.New)
 }
 
+// keepOrder waits for the transactions of third nodes on which a change builds.
+func (r *replay) keepOrder(ctx context.Context, m *wal.Change) error {
+	if len(m.After) == 0 || !r.tx.inGap || r.counting || !r.journaled() {
+		return nil
+	}
+	if err := r.enter(ctx); err != nil || !r.tx.apply {
+		return err
+	}
+	for _, after := range m.After {
+		if err := r.target.KeepOrder(ctx, after, m.Kind == wal.MsgCommit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // learn adds a table to the set of subscribed tables if a journal record has added it to the subscription or renamed it. That
 // record need not be in this stream: an earlier pass or another link may have brought it.
 func (r *replay) learn(ctx context.Context, name topology.TableName) error {

@@ -18,6 +18,7 @@ type target interface {
 	Start(lsn topology.LSN, micros int64, same int)
 	Change(ctx context.Context, c *apply.Change) error
 	Record(ctx context.Context, row wal.Tuple) error
+	KeepOrder(ctx context.Context, after wal.After, last bool) error
 	Subscribed(ctx context.Context, name topology.TableName) (bool, error)
 	Finish(ctx context.Context) error
 	Drain(ctx context.Context) error
@@ -236,6 +237,9 @@ func (r *replay) run(ctx context.Context, from *wal.Reader) error { return r.rea
 // read passes each change to handle, and waits until the complete transactions are applied.
 func (r *replay) read(ctx context.Context, from *wal.Reader, handle func(context.Context, *wal.Change) error) error {
 	for c, err := range from.Changes(ctx) {
+		if err == nil {
+			err = r.keepOrder(ctx, c)
+		}
 		if err == nil {
 			err = handle(ctx, c)
 		}

@@ -27,6 +27,8 @@ type Mesh struct {
 	Settings Settings
 	// ReadOnly is set if all nodes but the primary are read-only.
 	ReadOnly bool
+	// Ordered is set if the changes of each row are to be applied in their order.
+	Ordered bool
 	// Primary is the node that serves, if that is known.
 	Primary string
 	// Prepared names the slots of outside readers that can take the journal's rows.
@@ -52,7 +54,8 @@ func (m Mesh) Connect(ctx context.Context) (changed bool, _ error) {
 	begun := slices.ContainsFunc(states, func(s State) bool { return s.Settings.Record && len(s.Subscriptions) > 0 })
 	switch {
 	case !m.Settings.Record:
-		return m.pass(ctx, nodes, states, configure, tidy)
+		changed, err = m.pass(ctx, nodes, states, configure, tidy)
+		return changed, errors.Join(err, m.orderTables(ctx, nodes, states))
 	case !begun && len(nodes) < len(m.Nodes):
 		return false, nil
 	}
@@ -66,8 +69,10 @@ func (m Mesh) Connect(ctx context.Context) (changed bool, _ error) {
 	if err != nil || !begun && cannotWithhold && len(m.Settings.Withheld) > 0 {
 		return changed, err
 	}
+	m.Settings.Origins = m.origins(states)
+	unordered := m.orderTables(ctx, nodes, states)
 	more, err := m.pass(ctx, nodes, states, configure, tidy, fit, m.recordEventTriggers)
-	return changed || more, err
+	return changed || more, errors.Join(err, unordered)
 }
 
 // pass runs each stage on all nodes, and reports whether there was anything to do.

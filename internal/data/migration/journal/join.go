@@ -73,6 +73,7 @@ func (m Mesh) Admit(ctx context.Context, node, source string, sets [][]string) e
 	nodes[own], nodes[last], states[own], states[last] = nodes[last], nodes[own], states[last], states[own]
 	places := m.places(nodes, states)
 	m.Settings.Nodes = m.named(places, states)
+	delete(m.Settings.Origins, places[node]) // its subscriptions have yet to be made
 	m.Settings.Publications = m.publications(states, slices.Concat(sets...)...)
 	publish := func(_ topology.NodeState, s State) (calls []call, _ error) {
 		for _, set := range sets {

@@ -1,4 +1,4 @@
-// Package journal replicates schema changes in order with the rows.
+// Package journal replicates schema changes in order with the rows, and keeps the changes of each row in their order.
 //
 // Event triggers insert each DDL command into the table healer_ddl.journal and delete it again, so the record exists only in the
 // WAL of its transaction. The table is published like any other. On the other nodes, a trigger on the table runs the command,

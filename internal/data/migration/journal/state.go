@@ -29,12 +29,15 @@ type Settings struct {
 	// Readers has the publications that each slot was last seen to read. Connect fills both in.
 	Withheld []string            `json:"withheld,omitempty"`
 	Readers  map[string][]string `json:"readers,omitempty"`
+	// Origins has, by each node's place, its replication origin for each peer. Connect fills it in if rows are to be
+	// kept in order.
+	Origins map[int]map[string]string `json:"origins,omitempty"`
 }
 
 func (s Settings) equal(o Settings) bool {
 	return s.Record == o.Record && s.Places == o.Places && slices.Equal(s.Local, o.Local) && maps.Equal(s.Nodes, o.Nodes) &&
 		slices.Equal(s.Trust, o.Trust) && slices.Equal(s.Publications, o.Publications) && s.Roles == o.Roles && slices.Equal(s.LocalRoles, o.LocalRoles) &&
-		slices.Equal(s.Withheld, o.Withheld) && maps.EqualFunc(s.Readers, o.Readers, slices.Equal)
+		slices.Equal(s.Withheld, o.Withheld) && maps.EqualFunc(s.Readers, o.Readers, slices.Equal) && maps.EqualFunc(s.Origins, o.Origins, maps.Equal)
 }
 
 // State describes the journal's installation on one node.
@@ -60,6 +63,8 @@ type State struct {
 	Unrecorded bool `json:"unrecorded"`
 	// Unpinned is set if the restore of a dump could drop the event triggers.
 	Unpinned bool `json:"unpinned"`
+	// CanOrder is set if the objects are of a version that can keep rows in order.
+	CanOrder bool `json:"can_order"`
 	// Disabled is set if somebody has disabled or dropped one of the event triggers.
 	Disabled bool    `json:"disabled"`
 	Failure  Failure `json:"failure"`

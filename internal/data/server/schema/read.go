@@ -170,7 +170,7 @@ FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamesp
   SELECT h.inhrelid FROM member m, LATERAL (SELECT inhrelid FROM pg_catalog.pg_inherits WHERE inhparent = m.oid OFFSET 0) h
   WHERE c.relkind = 'p')
  SELECT pg_catalog.bool_or(EXISTS (SELECT FROM pg_catalog.pg_trigger g
-   WHERE g.tgrelid = m.oid AND g.tgenabled IN ('A', 'R') OFFSET 0)) AS triggers,
+   WHERE g.tgrelid = m.oid AND g.tgenabled IN ('A', 'R') AND g.tgname <> '_healer_note_deletion' OFFSET 0)) AS triggers,
   pg_catalog.bool_and((SELECT count(*) <= 1 FROM pg_catalog.pg_index i
    WHERE i.indrelid = m.oid AND (i.indisunique OR i.indisexclusion))) AS one_key
  FROM member m) tree

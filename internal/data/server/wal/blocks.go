@@ -91,7 +91,7 @@ func (b *blocks) findMigration(kind MsgKind, w *wire) {
 		if rel := w.relation(); w.err == nil && rel.Table == schema.Journal() {
 			b.journal = rel.ID
 		}
-	} else if w.uint32("relation id") == b.journal {
+	} else if w.uint32("relation id") == b.journal && !isAfter(w.b) {
 		b.open[b.current] = unfinished{migrates: true}
 	}
 }

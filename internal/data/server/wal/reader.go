@@ -50,6 +50,8 @@ type Change struct {
 	// DELETE of a record in Healer's DDL journal table. No client made it, and every node that receives the record
 	// makes the same change itself.
 	Effect bool
+	// After has the records of that kind which precede the change. They are no changes of their own.
+	After []After
 }
 
 // Journal reports whether the change is the INSERT or DELETE of a record in the DDL journal table. Such a change represents a
@@ -93,6 +95,7 @@ func (r *Reader) Changes(ctx context.Context) iter.Seq2[*Change, error] {
 // next reads up to the next change.
 func (r *Reader) next(ctx context.Context) (err error) {
 	m, c := &r.message, &r.change
+	c.After = c.After[:0]
 	for {
 		if !r.held {
 			*m, err = r.from.Next(ctx)
@@ -101,12 +104,14 @@ func (r *Reader) next(ctx context.Context) (err error) {
 			}
 		}
 		r.held = false
-		*c = Change{Kind: m.Kind, Tx: c.Tx, Old: m.Old, New: m.New, OldKind: m.OldKind, Raw: m.Raw}
+		*c = Change{Kind: m.Kind, Tx: c.Tx, Old: m.Old, New: m.New, OldKind: m.OldKind, Raw: m.Raw, After: c.After}
 		switch m.Kind {
 		case MsgBegin:
 			return r.begin(ctx)
 		case MsgInsert, MsgUpdate, MsgDelete:
-			return r.row()
+			if err := r.row(); err != nil || !r.holdAfter() {
+				return err
+			}
 		case MsgTruncate:
 			return r.truncate()
 		case MsgCommit:

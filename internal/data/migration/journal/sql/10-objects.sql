@@ -44,9 +44,10 @@ CREATE OR REPLACE FUNCTION healer_ddl.subscriptions() RETURNS TABLE (id oid, own
 $$;
 
 -- Whether this session applies the transactions of another node: it is an apply worker, or Healer in its place.
-CREATE OR REPLACE FUNCTION healer_ddl.receiving() RETURNS boolean LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-	SELECT pg_replication_origin_session_is_setup()
-$$;
+CREATE OR REPLACE FUNCTION healer_ddl.receiving() RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	RETURN pg_replication_origin_session_is_setup();
+END $$;
 
 -- The triggers never scan these tables, and find their own rows by ctid. A scan would make serializable transactions conflict.
 CREATE OR REPLACE FUNCTION healer_ddl.emit(record jsonb) RETURNS uuid LANGUAGE plpgsql SET enable_seqscan = off SET enable_tidscan = on AS $$
@@ -56,13 +57,17 @@ DECLARE
 BEGIN
 	INSERT INTO healer_ddl.journal VALUES (made, record || '{"version": 1}') RETURNING ctid INTO place;
 	DELETE FROM ONLY healer_ddl.journal WHERE ctid = place;
-	PERFORM healer_ddl.end_filling() WHERE record ->> 'kind' <> 'columns';
+	IF record ->> 'kind' <> 'columns' THEN
+		PERFORM healer_ddl.end_filling();
+	END IF;
 	RETURN made;
 END $$;
 
 CREATE OR REPLACE FUNCTION healer_ddl.refuse_forgery() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-	IF healer_ddl.receiving() OR (SELECT rolsuper FROM pg_roles WHERE rolname = current_user) THEN
+	IF healer_ddl.receiving() THEN
+		RETURN NEW;
+	ELSIF (SELECT rolsuper FROM pg_roles WHERE rolname = current_user) THEN
 		RETURN NEW;
 	END IF;
 	RAISE insufficient_privilege USING MESSAGE = 'only Healer''s event triggers write to healer_ddl.journal';

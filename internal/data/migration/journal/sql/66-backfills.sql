@@ -38,7 +38,8 @@ END $$;
 
 -- Only a superuser may switch off an internal trigger. This runs before PostgreSQL has checked who owns the table.
 CREATE OR REPLACE FUNCTION healer_ddl.make_way(sql text, rel regclass, role text) RETURNS void LANGUAGE sql AS $$
-	SELECT healer_ddl.unwatch(rel), healer_ddl.unwatch_rows(rel) FROM pg_class WHERE sql ~* '\mtrigger\s+all\M' AND oid = rel AND pg_has_role(role, relowner, 'USAGE')
+	SELECT healer_ddl.unwatch(rel), healer_ddl.unwatch_rows(rel), healer_ddl.set_order_triggers(rel, false)
+	FROM pg_class WHERE sql ~* '\mtrigger\s+all\M' AND oid = rel AND pg_has_role(role, relowner, 'USAGE')
 $$;
 
 -- Notes the UPDATEs of the column in the string that is running, if the table's owner runs it. One with parameters could not run
@@ -83,7 +84,7 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.untidy() RETURNS boolean LANGUAGE sql STABLE AS $$
 	SELECT EXISTS (SELECT FROM healer_ddl.recent WHERE at < now() - interval '1 hour')
 		OR EXISTS (SELECT * FROM healer_ddl.watched() EXCEPT SELECT relid, attnum FROM healer_ddl.recent WHERE deed = 'added')
-		OR EXISTS (SELECT FROM healer_ddl.idle_rows())
+		OR EXISTS (SELECT FROM healer_ddl.idle_rows()) OR EXISTS (SELECT FROM healer_ddl.deletions WHERE at < now() - interval '1 hour')
 $$;
 
 -- Forgets what is older than an hour. No client queues behind it: a table that is in use keeps its idle trigger until the next time.
@@ -92,6 +93,8 @@ DECLARE
 	w record;
 BEGIN
 	DELETE FROM healer_ddl.recent WHERE at < now() - interval '1 hour';
+	DELETE FROM healer_ddl.deletions WHERE (relid, pid) IN (
+		SELECT relid, pid FROM healer_ddl.deletions WHERE at < now() - interval '1 hour' FOR UPDATE SKIP LOCKED);
 	FOR w IN SELECT * FROM healer_ddl.watched() EXCEPT SELECT relid, attnum FROM healer_ddl.recent WHERE deed = 'added'
 		UNION SELECT healer_ddl.idle_rows(), 0
 	LOOP

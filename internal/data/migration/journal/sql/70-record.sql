@@ -359,6 +359,7 @@ BEGIN
 	END IF;
 	PERFORM healer_ddl.record_privileges(author) WHERE tag ~ '^(CREATE|SELECT) ' AND author @> '{"delegated": true}';
 	PERFORM healer_ddl.pin_search_paths(author) WHERE tag ~ '^(CREATE|ALTER) (TABLE|DOMAIN|INDEX|FUNCTION)$';
+	PERFORM healer_ddl.order_migrated(c.tables::oid[] || c.rel);
 	INSERT INTO healer_ddl.pending SELECT 'sequence', unnest(c.sequences);
 END $$;
 

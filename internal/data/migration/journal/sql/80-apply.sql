@@ -174,6 +174,7 @@ BEGIN
 		PERFORM healer_ddl.compare_as_text(rel) FROM to_regclass(coalesce(r ->> 'identified', r ->> 'table')) rel WHERE rel IS NOT NULL;
 		PERFORM healer_ddl.replicate(c.oid) FROM jsonb_array_elements_text(r -> 'new') name JOIN pg_class c ON c.oid = to_regclass(name)
 		WHERE pg_has_role(r ->> 'role', c.relowner, 'USAGE') OR c.oid IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e');
+		PERFORM healer_ddl.order_migrated(to_regclass(r ->> 'table') || ARRAY(SELECT to_regclass(jsonb_array_elements_text(r -> 'new'))));
 	ELSIF r ->> 'kind' = 'values' THEN
 		PERFORM healer_ddl.take_rows(r);
 	ELSIF r ->> 'kind' = 'missing' THEN
@@ -262,7 +263,12 @@ DECLARE
 	detail text;
 	shown text;
 BEGIN
-	IF NOT pg_replication_origin_session_is_setup() OR NEW.id IN (TABLE healer_ddl.skipped) THEN
+	IF NOT pg_replication_origin_session_is_setup() THEN
+		RETURN NULL;
+	ELSIF NEW.record ? 'after' THEN
+		PERFORM healer_ddl.keep_order(NEW.record #>> '{after,node}', (NEW.record #>> '{after,lsn}')::pg_lsn);
+		RETURN NULL;
+	ELSIF NEW.id IN (TABLE healer_ddl.skipped) THEN
 		RETURN NULL;
 	ELSIF healer_ddl.apply_enum(NEW.record) THEN
 		RETURN NULL;

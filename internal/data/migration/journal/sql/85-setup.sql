@@ -123,7 +123,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.state() RETURNS jsonb LANGUAGE sql SECURIT
 		'subscriptions', ARRAY(SELECT subname FROM subscribed, pg_class c WHERE c.oid = 'healer_ddl.journal'::regclass AND pg_has_role(subowner, c.relowner, 'SET')),
 		'untidy', healer_ddl.untidy(), 'failure', (SELECT last_value FROM healer_ddl.failure), 'read_only', ARRAY(SELECT healer_ddl.unexempt()),
 		'unfit', EXISTS (SELECT FROM healer_ddl.incomparable(NULL)) OR EXISTS (SELECT FROM healer_ddl.misowned()),
-		'unrecorded', healer_ddl.has_unrecorded_event_triggers(), 'unpinned', healer_ddl.unpinned(),
+		'unrecorded', healer_ddl.has_unrecorded_event_triggers(), 'unpinned', healer_ddl.unpinned(), 'can_order', true,
 		'disabled', (SELECT count(*) <> 7 FROM pg_event_trigger WHERE starts_with(evtname, '_healer_ddl_') AND evtenabled = 'A'))
 $$;
 

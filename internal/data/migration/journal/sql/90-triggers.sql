@@ -17,7 +17,7 @@ FOR name IN
 LOOP
 	EXECUTE format('REVOKE ALL ON SCHEMA healer_ddl FROM %1$s; REVOKE ALL ON ALL FUNCTIONS IN SCHEMA healer_ddl FROM %1$s;
 		REVOKE ALL ON ALL SEQUENCES IN SCHEMA healer_ddl FROM %1$s; REVOKE ALL ON healer_ddl.staged, healer_ddl.pending, healer_ddl.keyless, healer_ddl.skipped, healer_ddl.recent,
-		healer_ddl.role_changes FROM %1$s', name);
+		healer_ddl.role_changes, healer_ddl.deletions FROM %1$s', name);
 END LOOP;
 GRANT USAGE ON SCHEMA healer_ddl TO PUBLIC;
 GRANT SELECT ON ALL TABLES IN SCHEMA healer_ddl TO PUBLIC;
@@ -26,7 +26,7 @@ GRANT EXECUTE ON FUNCTION healer_ddl.receiving, healer_ddl.announce_columns, hea
 EXECUTE format('GRANT EXECUTE ON FUNCTION healer_ddl.state, healer_ddl.exempt_workers, healer_ddl.restart_workers, healer_ddl.publish, healer_ddl.subscribe,
 	healer_ddl.configure, healer_ddl.skip, healer_ddl.tidy, healer_ddl.fit_workers, healer_ddl.record_event_triggers, healer_ddl.uninstall,
 	healer_ddl.skip_oids, healer_ddl.login_state, healer_ddl.fit_login_trigger, healer_ddl.renew_permit, healer_ddl.revoke_permit, healer_ddl.end_shut_out,
-	healer_ddl.end_readers, healer_ddl.pin_triggers, healer_ddl.receive_tables TO %I', agent);
+	healer_ddl.end_readers, healer_ddl.pin_triggers, healer_ddl.receive_tables, healer_ddl.misordered, healer_ddl.order_tables TO %I', agent);
 
 -- Triggers fire in the order of their names. These come before the application's, whose own commands may build on the recorded one.
 -- They fire ALWAYS, because migrations set session_replication_role to get past foreign keys.

@@ -1,0 +1,63 @@
+package apply
+
+import (
+	"context"
+	"math"
+
+	"healer/internal/data/server/db"
+	"healer/internal/data/server/wal"
+	"healer/topology"
+)
+
+// KeepOrder waits, as an apply worker does, until the target has the transactions of a third node on which the
+// following changes build. The journal's trigger does the waiting, and gets the record only if that is needed, because
+// it ends the batch. A record that is the last of its transaction is always written, since it may be all there is.
+func (c *Calls) KeepOrder(ctx context.Context, after wal.After, last bool) error {
+	return c.noteError(c.keepOrder(ctx, after, last))
+}
+
+func (c *Calls) keepOrder(ctx context.Context, after wal.After, last bool) error {
+	node, lsn, err := after.Awaited()
+	if err == nil && c.peers[node] < lsn {
+		err = c.readPeer(ctx, node)
+	}
+	if err != nil || c.peers[node] >= lsn && !last {
+		return err
+	}
+	if err := c.rowByRow(ctx); err != nil {
+		return err
+	}
+	if err := c.record(ctx, after.Row()); err != nil {
+		return err
+	}
+	return c.readPeer(ctx, node)
+}
+
+// peerSQL selects the progress of those of the origins $1 for which the session still waits. It flushes their last
+// commit, which PostgreSQL counts as progress before it is flushed and visible.
+const peerSQL = `SELECT coalesce(pg_catalog.pg_replication_origin_progress(roname, true), '0/0')
+	FROM pg_catalog.pg_replication_origin WHERE roname = ANY ($1::text[])
+		AND pg_catalog.current_setting('healer_ddl.overtaking_' || roname, true) IS DISTINCT FROM 'on'`
+
+// readPeer first applies the complete transactions, for which the node's apply worker may be waiting in turn.
+func (c *Calls) readPeer(ctx context.Context, node string) error {
+	if err := c.drained(ctx); err != nil {
+		return err
+	}
+	var origins []string
+	for origin, author := range c.s.Target.Authors {
+		if author == node {
+			origins = append(origins, origin)
+		}
+	}
+	got, err := db.Query(ctx, c.s.conn, peerSQL, db.TextArray(origins))
+	switch {
+	case err != nil:
+		return c.s.wrap(err)
+	case len(got) == 0:
+		c.peers[node] = math.MaxUint64
+	default:
+		c.peers[node], err = topology.ParseLSN(string(got[0][0]))
+	}
+	return err
+}

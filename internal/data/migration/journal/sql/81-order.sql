@@ -1,0 +1,171 @@
+-- n1 writes a row, n2 sees that and writes it again, and n3 may get the two in either order. So before a client changes
+-- a version of n1, its transaction records "after n1 at LSN", and whoever applies that waits until the node is that far.
+
+-- The replication origin of each peer on this node. It is NULL unless rows are kept in order.
+CREATE OR REPLACE FUNCTION healer_ddl.origins() RETURNS jsonb LANGUAGE sql AS $$
+	SELECT healer_ddl.settings() -> 'origins' -> coalesce(pg_sequence_last_value('healer_ddl.place'), 0)::text
+$$;
+
+-- Records that this transaction comes after a visible one, if that is a peer's. The origin's progress includes it,
+-- because PostgreSQL moves that before the commit becomes visible. To earlier versions, the record is a backfill of no
+-- table. The Go package wal knows how its text begins.
+CREATE OR REPLACE FUNCTION healer_ddl.come_after(writer xid) RETURNS xid LANGUAGE plpgsql AS $$
+DECLARE
+	id oid := (pg_xact_commit_timestamp_origin(writer)).roident;
+	setting text := 'healer_ddl.after_' || id;
+	node text;
+	lsn text;
+BEGIN
+	SELECT key, pg_replication_origin_progress(value, false) INTO node, lsn FROM jsonb_each_text(healer_ddl.origins())
+	WHERE id IN (pg_replication_origin_oid(value), pg_replication_origin_oid('healer:repair:' || key))
+		AND pg_replication_origin_oid(value) IS NOT NULL;
+	IF lsn <> coalesce(current_setting(setting, true), '') AND NOT pg_replication_origin_session_is_setup() THEN
+		PERFORM set_config(setting, lsn, true),
+			healer_ddl.emit(jsonb_build_object('kind', 'columns', 'after', jsonb_build_object('node', node, 'lsn', lsn)));
+	END IF;
+	RETURN writer;
+END $$;
+
+-- One origin's transactions are applied one by one, so a record also covers those with older ids. That keeps it cheap
+-- to change many rows.
+CREATE OR REPLACE FUNCTION healer_ddl.order_change() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	setting text := concat('healer_ddl.covered_', (pg_xact_commit_timestamp_origin(OLD.xmin)).roident);
+BEGIN
+	IF age(OLD.xmin) >= age(nullif(current_setting(setting, true), '')::xid) IS NOT TRUE THEN
+		setting := set_config(setting, healer_ddl.come_after(OLD.xmin)::text, true);
+	END IF;
+	IF TG_OP = 'DELETE' THEN
+		RETURN OLD;
+	END IF;
+	RETURN NEW;
+END $$;
+
+-- A row that is inserted again has no old version. These rows stand in for it: each says that a process has lately
+-- applied a DELETE to a table, and its xmin says of which peer.
+CREATE UNLOGGED TABLE IF NOT EXISTS healer_ddl.deletions (relid oid, pid integer, at timestamptz NOT NULL, PRIMARY KEY (relid, pid));
+
+-- The row is seldom renewed, because clients have to read past the versions that an old snapshot retains.
+CREATE OR REPLACE FUNCTION healer_ddl.note_deletion() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	rel oid := coalesce(pg_partition_root(TG_RELID)::oid, TG_RELID);
+BEGIN
+	IF current_setting('healer_ddl.deleting', true) = rel::text THEN
+		RETURN OLD;
+	ELSIF pg_replication_origin_session_is_setup() AND current_setting('transaction_read_only') = 'off' THEN
+		INSERT INTO healer_ddl.deletions AS d VALUES (rel, pg_backend_pid(), clock_timestamp())
+		ON CONFLICT (relid, pid) DO UPDATE SET at = excluded.at WHERE d.at < excluded.at - interval '10 s';
+	END IF;
+	PERFORM set_config('healer_ddl.deleting', rel::text, true);
+	RETURN OLD;
+END $$;
+
+CREATE OR REPLACE FUNCTION healer_ddl.order_insert() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	PERFORM healer_ddl.come_after(xmin) FROM healer_ddl.deletions
+	WHERE relid = coalesce(pg_partition_root(TG_RELID)::oid, TG_RELID) AND at > now() - interval '70 s'
+		AND current_setting('track_commit_timestamp') = 'on';
+	RETURN NULL;
+END $$;
+
+-- Whether a subscription's worker has got past an LSN. Its progress does not show a transaction that changed no row.
+CREATE OR REPLACE FUNCTION healer_ddl.worker_has_passed(sub oid, lsn pg_lsn) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+	RETURN EXISTS (SELECT FROM pg_stat_get_subscription(NULL) w
+		WHERE w.subid = sub AND w.relid IS NULL AND w.leader_pid IS NULL AND (w.received_lsn > lsn OR w.latest_end_lsn >= lsn));
+END $$;
+
+-- Whether whoever applies a subscription's transactions waits for a lock of this session, perhaps behind others.
+CREATE OR REPLACE FUNCTION healer_ddl.holds_up(sub oid) RETURNS boolean LANGUAGE sql AS $$
+	WITH RECURSIVE waiting(pid) AS (
+		SELECT pid FROM pg_stat_activity WHERE wait_event_type = 'Lock'
+			AND (pid IN (SELECT pid FROM pg_stat_subscription WHERE subid = sub)
+				OR starts_with(application_name, 'healer') AND NOT (SELECT subenabled FROM pg_subscription WHERE oid = sub))
+		UNION SELECT unnest(pg_blocking_pids(pid)) FROM waiting)
+	SELECT pg_backend_pid() IN (TABLE waiting)
+$$;
+
+-- How long this session may wait for a subscription. A worker answers no keepalive meanwhile. Nobody waits for a link
+-- that Healer relays, or holds for a migration or a new primary, because those plans wait for the other links. Nor
+-- does a plan wait for a disabled subscription, which it may be going to apply itself.
+CREATE OR REPLACE FUNCTION healer_ddl.patience(sub oid) RETURNS interval LANGUAGE sql AS $$
+	SELECT CASE
+		WHEN EXISTS (SELECT FROM pg_replication_origin
+			WHERE starts_with(roname, format('healer:link:%s:%s:', current_database(), sub)) AND roname !~ ':duplicate_key:[^:]*$')
+		THEN interval '0'
+		WHEN healer_ddl.in_worker() THEN least('30 s', nullif(current_setting('wal_sender_timeout')::interval, '0') / 2)
+		WHEN (SELECT subenabled FROM pg_subscription WHERE oid = sub)
+			OR EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'healer applies the store of ' || sub)
+		THEN '10 s'
+		ELSE '0' END
+$$;
+
+-- Rolls the transaction back if it is in the way, so that it is applied again later. A worker is terminated, because
+-- an error would count against its subscription, and may disable that.
+CREATE OR REPLACE FUNCTION healer_ddl.give_way(sub oid, node text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+	PERFORM pg_stat_clear_snapshot();
+	IF healer_ddl.holds_up(sub) OR EXISTS (
+		SELECT FROM pg_stat_subscription w JOIN pg_subscription s ON s.oid = w.subid WHERE w.pid = pg_backend_pid() AND NOT s.subenabled)
+	THEN
+		RAISE LOG 'healer: a transaction that waits for earlier ones of % is rolled back, and will be applied again', node;
+		PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(1) WHERE healer_ddl.in_worker();
+		RAISE deadlock_detected USING MESSAGE = format('healer: this transaction blocks an earlier one of %s', node);
+	END IF;
+END $$;
+
+-- Reports whether the node has applied a peer's transactions up to an LSN, after waiting for that.
+CREATE OR REPLACE FUNCTION healer_ddl.await_peer(node text, sub oid, lsn pg_lsn) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+	origin text := 'pg_' || sub;
+	began timestamptz := clock_timestamp();
+	checked interval := '0';
+	waited interval;
+BEGIN
+	PERFORM set_config('application_name', 'healer: waiting for ' || node, true);
+	LOOP
+		EXIT WHEN (SELECT remote_lsn >= lsn FROM pg_replication_origin_status WHERE external_id = origin);
+		EXIT WHEN healer_ddl.worker_has_passed(sub, lsn);
+		waited := clock_timestamp() - began;
+		IF waited > checked + '100 ms' THEN
+			checked := waited;
+			EXIT WHEN NOT EXISTS (SELECT FROM pg_subscription WHERE oid = sub);
+			PERFORM healer_ddl.give_way(sub, node);
+			IF waited > healer_ddl.patience(sub) THEN
+				RETURN false;
+			END IF;
+		END IF;
+		PERFORM pg_sleep(least(extract(epoch FROM waited) / 10 + 0.0005, 0.02));
+	END LOOP;
+	RETURN true;
+END $$;
+
+-- Carries out a record. A session that has waited in vain waits no more until that peer has caught up, and leaves the
+-- mark that the Go function term.ParseOvertaken reads.
+CREATE OR REPLACE FUNCTION healer_ddl.keep_order(node text, lsn pg_lsn) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+	origin text := healer_ddl.origins() ->> node;
+	setting text := 'healer_ddl.overtaking_' || origin;
+	overtaking boolean := coalesce(current_setting(setting, true) = 'on', false);
+	mark text;
+BEGIN
+	IF pg_replication_origin_oid(origin) IS NULL THEN
+		RETURN; -- it is this node, or one that has left
+	ELSIF pg_replication_origin_progress(origin, false) >= lsn THEN
+		IF overtaking THEN
+			PERFORM set_config(setting, 'off', false);
+		END IF;
+		RETURN;
+	ELSIF NOT overtaking THEN
+		IF healer_ddl.await_peer(node, substr(origin, 4)::oid, lsn) THEN
+			RETURN;
+		END IF;
+		RAISE WARNING 'healer: changes are applied ahead of earlier ones of %, which have not arrived', node;
+		PERFORM set_config(setting, 'on', false);
+	END IF;
+	mark := format('healer:overtaken:%s:%s:%s', current_database(), node, pg_backend_pid());
+	PERFORM pg_replication_origin_create(mark) WHERE pg_replication_origin_oid(mark) IS NULL;
+END $$;

@@ -1,0 +1,92 @@
+-- The triggers that keep rows in order. They are internal, so no dump and no comparison of schemas has them.
+
+-- Whether clients choose the values of one of a table's unique keys, and so are likely to use them again.
+CREATE OR REPLACE FUNCTION healer_ddl.has_natural_key(rel oid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+	RETURN EXISTS (SELECT FROM pg_index WHERE indrelid = rel AND (indisunique OR indisexclusion) AND NOT EXISTS (
+		SELECT FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
+		WHERE attrelid = rel AND attnum = ANY (indkey[:indnkeyatts - 1])
+			AND (attidentity <> '' OR attgenerated = '' AND starts_with(adbin::text, '{FUNCEXPR'))));
+END $$;
+
+-- The functions of the triggers that a table should have, and of those that it has.
+CREATE OR REPLACE FUNCTION healer_ddl.order_triggers(rel oid, ordered boolean, OUT wanted text[], OUT present text[])
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+	kind "char" := (SELECT relkind FROM pg_class WHERE oid = rel AND relnamespace <> 'healer_ddl'::regnamespace);
+BEGIN
+	present := ARRAY(SELECT substr(tgname, 9) FROM pg_trigger WHERE tgrelid = rel AND tgisinternal
+		AND tgname IN ('_healer_note_deletion', '_healer_order_change', '_healer_order_insert') ORDER BY tgname);
+	wanted := CASE
+		WHEN (ordered AND kind IN ('r', 'p')) IS NOT TRUE THEN '{}'
+		WHEN NOT healer_ddl.has_natural_key(rel) THEN CASE kind WHEN 'r' THEN '{order_change}' ELSE '{}' END
+		ELSE CASE kind WHEN 'r' THEN '{note_deletion,order_change,order_insert}' ELSE '{order_insert}' END END;
+END $$;
+
+-- The tables whose triggers are not as they should be. is_replicated() is too slow to ask about all.
+CREATE OR REPLACE FUNCTION healer_ddl.misordered(ordered boolean) RETURNS SETOF regclass LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+	WITH replicated(id) AS (SELECT DISTINCT coalesce(relid::oid, part)
+		FROM unnest(healer_ddl.replicated_tables()) part LEFT JOIN pg_partition_ancestors(part) ON true WHERE ordered)
+	SELECT id FROM replicated r
+		FULL JOIN (SELECT DISTINCT tgrelid FROM pg_trigger WHERE starts_with(tgname, '_healer_order_')) t(id) USING (id),
+		healer_ddl.order_triggers(id, r.id IS NOT NULL)
+	WHERE CASE WHEN wanted <> present THEN (healer_ddl.order_triggers(id, ordered AND healer_ddl.is_replicated(id))).wanted <> present END
+	ORDER BY id
+$$;
+
+-- The condition spares a node's own rows the call. Without commit timestamps, its second part would fail.
+CREATE OR REPLACE FUNCTION healer_ddl.set_order_triggers(rel regclass, ordered boolean) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+	t record := healer_ddl.order_triggers(rel, ordered);
+	name text;
+BEGIN
+	FOR name IN SELECT unnest(t.present) EXCEPT SELECT unnest(t.wanted) LOOP
+		EXECUTE format('DROP TRIGGER _healer_%s ON %s', name, rel);
+	END LOOP;
+	FOR name IN SELECT unnest(t.wanted) EXCEPT SELECT unnest(t.present) LOOP
+		EXECUTE format('CREATE TRIGGER _healer_%1$s BEFORE ' || CASE name
+			WHEN 'order_insert' THEN 'INSERT ON %2$s'
+			WHEN 'note_deletion' THEN 'DELETE ON %2$s FOR EACH ROW'
+			ELSE 'UPDATE OR DELETE ON %2$s FOR EACH ROW WHEN (current_setting(''track_commit_timestamp'') = ''on''
+				AND (pg_xact_commit_timestamp_origin(OLD.xmin)).roident <> ''0'')'
+			END || ' EXECUTE FUNCTION healer_ddl.%1$s()', name, rel);
+		UPDATE pg_trigger SET tgisinternal = true, tgenabled = CASE name WHEN 'note_deletion' THEN 'R' ELSE tgenabled END
+		WHERE tgrelid = rel AND tgname = ('_healer_' || name)::name;
+	END LOOP;
+END $$;
+
+-- Corrects the triggers of those of the tables that it can lock. Clients queue behind a lock that is waited for, so it
+-- waits only if it is patient, holds none yet, and meets no long transaction.
+CREATE OR REPLACE FUNCTION healer_ddl.order_tables(tables oid[], ordered boolean, patient boolean) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET healer_ddl.depth = 1
+SET lock_timeout = '150ms' SET deadlock_timeout = '50ms' AS $$
+DECLARE
+	t record;
+	waits boolean;
+	shown text := healer_ddl.hide_commands();
+BEGIN
+	FOR t IN SELECT id::regclass, kept, present <@ wanted AS adds FROM unnest(tables) id,
+		coalesce(ordered AND healer_ddl.is_replicated(id)) kept, healer_ddl.order_triggers(id, kept) WHERE wanted <> present
+	LOOP
+		waits := patient AND NOT EXISTS (SELECT FROM pg_locks JOIN pg_stat_activity USING (pid)
+			WHERE relation = t.id AND xact_start < now() - interval '1 s' AND backend_type <> 'autovacuum worker'
+				AND NOT (t.adds AND mode IN ('AccessShareLock', 'RowShareLock')));
+		BEGIN
+			EXECUTE format('LOCK ONLY %s %s %s', t.id,
+				CASE WHEN t.adds THEN 'IN SHARE ROW EXCLUSIVE MODE' END, CASE WHEN NOT waits THEN 'NOWAIT' END);
+		EXCEPTION WHEN lock_not_available OR deadlock_detected OR undefined_table THEN
+			CONTINUE;
+		END;
+		patient := false;
+		PERFORM healer_ddl.set_order_triggers(t.id, t.kept);
+	END LOOP;
+	PERFORM healer_ddl.show_commands(shown);
+END $$;
+
+-- For the tables that a migration has just made or altered. Agents see to those that it leaves out.
+CREATE OR REPLACE FUNCTION healer_ddl.order_migrated(tables oid[]) RETURNS void LANGUAGE sql AS $$
+	SELECT healer_ddl.order_tables(ARRAY(SELECT DISTINCT coalesce(relid::oid, id)
+		FROM unnest(array_remove(tables, NULL)) id LEFT JOIN pg_partition_ancestors(id) ON true), true, false)
+	WHERE healer_ddl.settings() ? 'origins'
+$$;
