@@ -40,7 +40,7 @@ func TestSuccessorIsLostBeforeTheOldPrimaryRejoins(t *testing.T) {
 			FROM format('healer:owed:%s:%2$s:%2$s=!0/0,0/0', current_database(), '`+third+`') mark
 			WHERE pg_replication_origin_oid(mark) IS NULL; COMMIT`)
 	})
-	c.fails(third, "/writable", "former primary")
+	c.fails(third, "/writable", "clients have gone on without it")
 	c.Must(<-c.commit(successor, "INSERT INTO orders VALUES (3)"))
 	c.Must(c.Mesh.Kill(t.Context(), successor))
 	c.mustSteer(third, api.Resume, api.SteerRequest{})

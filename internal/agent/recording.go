@@ -65,6 +65,18 @@ func (f *facts) failsToRecord(node string) bool {
 	return len(f.unrecorded[node]) > 0
 }
 
+// unrecording returns the nodes that still fail to record after recordingGrace.
+func (f *facts) unrecording(now time.Time) (nodes []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for node, why := range f.overdueRecording(now) {
+		if len(why) > 0 {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
 // overdueRecording is for a caller that holds f.mu.
 func (f *facts) overdueRecording(now time.Time) map[string][]health.Finding {
 	if now.Before(f.recordingDue) {

@@ -112,12 +112,18 @@ func (a *Agent) openRole(context.Context, Options) error {
 		stores: &receiver.Stores{Dir: a.dir.file("stores"), Free: disk.Free, Node: a.node, Servers: a.servers, Engine: a.engine},
 		inbox:  inbox{due: make(chan struct{}, 1), replies: map[uint64]chan role.Reply{}},
 	}
+	if !a.onlyPrimaryWrites() {
+		r.stores.CatchUp = r.catchUp
+	}
 	for _, node := range a.cfg.Names() {
 		r.switches[node] = a.server(node).Switch()
 	}
 	r.answer.Store(&role.Answer{NotWritable: "its agent is starting", Why: "this agent is starting", Remedy: "wait a moment"})
 	r.member = primary.NewMember(primary.Options{
-		Rules:    election.Rules{Self: a.node, Nodes: r.nodesByPreference(), Witnesses: a.cfg.WitnessNames(), Lease: r.lease(), Grace: d.StartupGrace},
+		Rules: election.Rules{
+			Self: a.node, Nodes: r.nodesByPreference(), Witnesses: a.cfg.WitnessNames(),
+			Lease: r.lease(), Grace: d.StartupGrace, AllWrite: !a.onlyPrimaryWrites(),
+		},
 		Interval: d.ProbeInterval, Saved: saved, Save: func(m election.Memory) error { return writeJSON(path, m) },
 		Sense: r.sense, Send: func() { r.gossip.SendBallot() }, Refuses: r.agentGone, Stopped: r.stopped, Log: a.log,
 	})
@@ -200,7 +206,7 @@ func (r *roleDriver) input() role.Input {
 	in.Probes = role.Probes{Server: s.Server(), Unwell: s.Unwell(), Absent: s.Absent(), Unanswered: s.Unanswered()}
 	in.Policy, in.Busy = r.policy(o.cfg), r.stores.Busy()
 	in.View, in.VoteUnsaved = r.member.View(), r.member.Unsaved() != nil
-	in.Policy.Receivers = in.Policy.Receivers && !o.facts.failsToRecord(in.View.Served.Node)
+	in.Unrecorded = o.facts.unrecording(in.World.Now)
 	in.Now = time.Now()
 	b := &r.balancers
 	in.Balancers = role.Balancers{Any: b.Any(in.Now), Follow: b.Follow(in.Now), Elsewhere: b.Elsewhere(in.Now), Misled: b.Misled(in.Now)}
@@ -211,7 +217,7 @@ func (r *roleDriver) input() role.Input {
 func (r *roleDriver) policy(current *config.Config) role.Policy {
 	return role.Policy{
 		OneWriter: r.onlyPrimaryWrites(), Quorum: current.Commit == config.CommitQuorum,
-		Receivers:    r.onlyPrimaryWrites() && current.Schema.Triggers && current.Schema.Heal == config.HealSchema && current.Mode == config.ModeAuto,
+		Receivers:    current.Schema.Triggers && current.Schema.Heal == config.HealSchema && current.Mode == config.ModeAuto,
 		EndsSessions: r.onlyPrimaryWrites() || current.Profile == config.HandsOff && current.Mode == config.ModeAuto,
 		Witness:      r.witness, Preferred: slices.Contains(r.cfg.Primary.Prefer, r.node),
 		Members: len(r.cfg.Members()), Lease: r.lease(), Drain: r.cfg.Primary.Drain,
@@ -226,6 +232,9 @@ func (r *roleDriver) publish(answer role.Answer) {
 	if was.Fit != answer.Fit {
 		r.log.Info("this node's eligibility to be the primary has changed", "candidate", answer.Fit, "why", answer.NotWritable)
 		r.member.Wake()
+	}
+	if (was.Lacks == "") != (answer.Lacks == "") {
+		r.log.Info("the answer of /writable has changed", "up_to_date", answer.Lacks == "", "why", answer.Lacks)
 	}
 	for _, reply := range answer.Replies {
 		r.inbox.reply(reply)

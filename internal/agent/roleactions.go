@@ -127,6 +127,8 @@ func (r *roleDriver) onServer(ctx context.Context, a role.Action, res *role.Resu
 		err = own.FreeSenders(ctx, func(ended []int) {
 			r.log.Warn("terminated sessions that waited for synchronous replication while holding a lock that the walsender needs", "ended_sessions", ended)
 		})
+	case role.FreeWorkers:
+		err = r.endDeadlock(ctx, a.Nodes)
 	case role.SetFlushing:
 		err = parallel.Each(a.Links, func(_ int, l primary.Link) error {
 			return access.SetFlushing(ctx, r.servers[l.Node], l.Subscription.Name, l.Subscription.SynchronousCommit)
@@ -170,6 +172,18 @@ func (r *roleDriver) endMigrations(ctx context.Context) error {
 	pids, err := access.EndWaitingMigrations(ctx, r.servers[r.node])
 	if len(pids) > 0 {
 		r.log.Warn("terminated sessions that waited for other nodes to confirm a migration; the migration is committed on this node and will be replicated next", "pids", pids)
+	}
+	return err
+}
+
+func (r *roleDriver) endDeadlock(ctx context.Context, nodes []string) error {
+	var peers []*postgres.Server
+	for _, node := range nodes {
+		peers = append(peers, r.servers[node])
+	}
+	ended, err := access.EndDeadlock(ctx, r.servers[r.node], peers)
+	if ended > 0 && err == nil {
+		r.log.Warn("terminated sessions whose commits were in a deadlock with those on another node; they stay committed", "sessions", ended)
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -25,6 +26,9 @@ func (r *roleDriver) Said(by string, elsewhere bool) { r.balancers.Said(by, else
 // empty if it should.
 func (r *roleDriver) Check(by string, asPrimary bool, maxLag *uint64) string {
 	answer := *r.answer.Load()
+	if !asPrimary {
+		answer.NotWritable = cmp.Or(answer.NotWritable, answer.Lacks)
+	}
 	if answer.NotWritable == "" && maxLag != nil {
 		if lag, origin := primary.Lag(r.observer().view.observation(), r.node); lag > *maxLag {
 			answer.NotWritable = fmt.Sprintf("it is %d bytes behind %s", lag, origin)
@@ -43,7 +47,7 @@ func (r *roleDriver) Check(by string, asPrimary bool, maxLag *uint64) string {
 // status returns the state of the role for the API.
 func (r *roleDriver) status() *api.Primary {
 	answer, v := r.answer.Load(), r.member.View()
-	p := &api.Primary{Term: v.Served.Number, Candidates: v.Fit, NotWritable: answer.NotWritable}
+	p := &api.Primary{Term: v.Served.Number, Candidates: v.Fit, NotWritable: cmp.Or(answer.NotWritable, answer.Lacks)}
 	if v.Stage == election.Serving {
 		p.Node = v.Node
 		return p

@@ -49,6 +49,8 @@ func (r *roleDriver) onMesh(ctx context.Context, a role.Action, res *role.Result
 		err = r.withoutRejoins(ctx, a.Nodes, func() { res.Nodes = r.mark(ctx, a.Marks, a.Links) })
 	case role.Unmark:
 		err = r.unmark(ctx, a.Marks, a.Links)
+	case role.ForgetOvertaken:
+		err = r.forgetOvertaken(ctx, a.Links)
 	default:
 		err = r.onServer(ctx, a, res)
 	}
@@ -154,6 +156,17 @@ func (r *roleDriver) unmark(ctx context.Context, marks []primary.Mark, holds []p
 	})
 	released := parallel.Each(holds, func(_ int, l primary.Link) error { return r.engine.HandBack(ctx, l.Node, l.Subscription) })
 	return errors.Join(removed, released)
+}
+
+func (r *roleDriver) forgetOvertaken(ctx context.Context, links []primary.Link) error {
+	for _, l := range links {
+		for _, name := range l.Subscription.Overtaken {
+			if err := r.engine.ForgetMark(ctx, l.Node, l.Subscription.Provider, name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func markName(on *postgres.Server, m primary.Mark) string {

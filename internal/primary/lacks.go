@@ -61,6 +61,19 @@ func lacksLost(w planner.World, n topology.NodeState, origin string) string {
 			survivors = append(survivors, s)
 		}
 	}
+	return missing(w, n, origin, survivors)
+}
+
+// Missing says that a node is known to lack transactions of a lost origin which a survivor has; empty if it is not.
+func Missing(w planner.World, node, origin string) string {
+	n, _ := w.Observation.Node(node)
+	if _, reads := n.From(origin); !reads {
+		return ""
+	}
+	return missing(w, n, origin, w.Observation.Nodes)
+}
+
+func missing(w planner.World, n topology.NodeState, origin string, survivors []topology.NodeState) string {
 	if lsn, source := furthest(survivors, origin); lsn > appliedUpTo(w, n, origin) {
 		return fmt.Sprintf("%s is missing transactions from %s that %s has applied, up to LSN %s", n.Name, origin, source, lsn)
 	}

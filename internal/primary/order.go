@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"healer/internal/primary/quorum"
 	"healer/internal/primary/term"
 	"healer/planner"
 	"healer/topology"
@@ -61,13 +62,7 @@ func EndTerms(w planner.World, successor string, predecessors []string) (marks [
 		from, _ := own.From(old)
 		_, deposed := own.FenceOf(old)
 		if deposed {
-			marks = append(marks, onOthers(w, old, func(on topology.NodeState) string {
-				if slices.ContainsFunc(on.OwedTo(old), func(o topology.Owed) bool { d, is := term.ParseDeposed(o); return is && d.End >= from.Progress }) {
-					return ""
-				}
-				slot, _ := on.Slot(topology.SlotMesh, old, "")
-				return term.Deposed{From: slot.Confirmed, End: from.Progress}.Rows()
-			})...)
+			marks = append(marks, deposedAt(w.Observation, old, from.Progress)...)
 		}
 		for _, n := range w.Observation.Nodes {
 			b := term.Behind{Predecessor: old, End: from.Progress, Successor: successor, Start: own.Flushed}
@@ -87,6 +82,39 @@ func EndTerms(w planner.World, successor string, predecessors []string) (marks [
 	return marks, holds
 }
 
+// Depose returns the missing marks that make a tail of what a fenced writer has not sent. There are none unless its
+// quorum proves that it has acknowledged none of that, and some node has rows that can replace the tail's.
+func Depose(obs topology.Observation, writer string, q topology.Quorum) []Mark {
+	hasSource := false
+	for _, n := range obs.Nodes {
+		_, reads := n.From(writer)
+		_, fenced := n.FenceOf(writer)
+		if reads && !fenced {
+			return nil
+		}
+		hasSource = hasSource || reads && !term.Unverified(obs, n.Name)
+	}
+	if !hasSource || !quorum.Received(q, writer, obs) {
+		return nil
+	}
+	end, _ := furthest(obs.Nodes, writer)
+	return deposedAt(obs, writer, end)
+}
+
+func deposedAt(obs topology.Observation, node string, end topology.LSN) []Mark {
+	saysSo := func(o topology.Owed) bool {
+		d, is := term.ParseDeposed(o)
+		return is && d.End >= end
+	}
+	return onOthers(obs, node, func(on topology.NodeState) string {
+		if slices.ContainsFunc(on.OwedTo(node), saysSo) {
+			return ""
+		}
+		slot, _ := on.Slot(topology.SlotMesh, node, "")
+		return term.Deposed{From: slot.Confirmed, End: end}.Rows()
+	})
+}
+
 // Level reports whether a node has applied as much of each predecessor as the successor has.
 func Level(w planner.World, node, successor string, predecessors []string) bool {
 	n, _ := w.Observation.Node(node)
@@ -103,7 +131,7 @@ func behind(w planner.World, n topology.NodeState, b term.Behind) []Mark {
 	if !n.Reachable {
 		b.End = unknownEnd
 	}
-	return onOthers(w, n.Name, func(on topology.NodeState) string {
+	return onOthers(w.Observation, n.Name, func(on topology.NodeState) string {
 		if slices.ContainsFunc(on.OwedTo(n.Name), func(o topology.Owed) bool { was, _ := term.ParseBehind(o); return was.End == unknownEnd }) {
 			return ""
 		}
@@ -114,9 +142,9 @@ func behind(w planner.World, n topology.NodeState, b term.Behind) []Mark {
 }
 
 // onOthers returns a mark about the node for every other node that can store one, because any of them may be lost next.
-func onOthers(w planner.World, node string, rows func(on topology.NodeState) string) (marks []Mark) {
-	for _, on := range w.Observation.Nodes {
-		if on.Name == node || !on.Reachable || on.InRecovery || w.Observation.Rebuilding(on.Name) {
+func onOthers(obs topology.Observation, node string, rows func(on topology.NodeState) string) (marks []Mark) {
+	for _, on := range obs.Nodes {
+		if on.Name == node || !on.Reachable || on.InRecovery || obs.Rebuilding(on.Name) {
 			continue
 		}
 		if text := rows(on); text != "" {
@@ -194,7 +222,7 @@ func (o Order) Idle() bool { return !o.Open && len(o.Proven)+len(o.Released)+len
 func WhyUnverified(obs topology.Observation, node string) string {
 	switch {
 	case term.WasDeposed(obs, node):
-		return "it is a former primary, and its rows have not been compared with those of the later primaries yet"
+		return "clients have gone on without it, and its rows have not been compared with those of the other nodes yet"
 	case term.Unverified(obs, node):
 		return "it was lagging when the primary changed, and has neither caught up in commit order nor had its rows compared yet"
 	}

@@ -222,6 +222,9 @@ func (r *run) rejoin() *rejoin.Run {
 			Links: r.duplicates, OneWriter: r.Config.Writers == config.WritersPrimary, ByColumn: len(r.Config.ByColumn) > 0, Primary: r.Primary,
 			ReadOnly: r.makeReadOnly,
 		}
+		if r.deposesWriters() {
+			w.Terms.Quorum = r.job.Trigger.Memory.Quorum
+		}
 	}
 	return w
 }
@@ -244,6 +247,11 @@ func (r *run) deliversUnsent() bool {
 // former primary to keep.
 func (r *run) handlesDeposedTail() bool {
 	return r.deliversUnsent() || r.job.Plan.Kind == planner.Rejoin && r.Config.Writers == config.WritersPrimary
+}
+
+// deposesWriters reports whether any lost node has a tail, and not only a primary.
+func (r *run) deposesWriters() bool {
+	return r.Config.Commit == config.CommitQuorum && r.Config.Writers != config.WritersPrimary
 }
 
 func (r *run) member() member.Workflow {
@@ -314,7 +322,8 @@ func (r *run) executor(handlers map[planner.StepKind]executor.Handler, rules ste
 		if r.deliversUnsent() {
 			cfg.Deadlines[planner.StepUnfence] += rejoin.UnsentLimit
 		}
-		if r.handlesDeposedTail() && term.WasDeposed(r.job.Observation, r.job.Plan.Node) { // it applies a backlog, and compares rows
+		deposed := r.deposesWriters() || term.WasDeposed(r.job.Observation, r.job.Plan.Node)
+		if r.handlesDeposedTail() && deposed { // it applies a backlog, and compares rows
 			cfg.Deadlines[planner.StepUnfence] += r.Config.Recovery.SubscribeTimeout
 		}
 	}

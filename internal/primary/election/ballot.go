@@ -50,6 +50,8 @@ type Ballot struct {
 	Stage Stage `json:"stage,omitempty"`
 	// Stores is set by every release that applies the agents' stores before it takes over.
 	Stores bool `json:"s,omitempty"`
+	// StoresAll is set by every release that does so for any lost writer.
+	StoresAll bool `json:"w,omitempty"`
 	// Lease is how long a vote given in answer to this ballot must be honoured. Urgent asks for an immediate answer.
 	Lease  time.Duration `json:"lease,omitempty"`
 	Urgent bool          `json:"urgent,omitempty"`

@@ -13,6 +13,8 @@ type Rules struct {
 	Lease            time.Duration
 	// Grace is how long a member that has just started waits for the expected primary before it claims the role itself.
 	Grace time.Duration
+	// AllWrite is set if every node takes writes, so that a ballot needs StoresAll to count for View.AllStore.
+	AllWrite bool
 }
 
 func (r Rules) members() int  { return len(r.Nodes) + len(r.Witnesses) }
@@ -174,7 +176,7 @@ func (e *Election) Ballot(now time.Time) Ballot {
 }
 
 func (e *Election) ballot(now time.Time) Ballot {
-	b := Ballot{Stamp: e.stamp, Term: e.saved.Term, Fit: e.fit(now), Stage: e.claim.stage, Stores: true}
+	b := Ballot{Stamp: e.stamp, Term: e.saved.Term, Fit: e.fit(now), Stage: e.claim.stage, Stores: true, StoresAll: true}
 	if e.promise.to != e.rules.Self { // only this node counts its own vote, and space in a datagram is scarce
 		b.Vote = e.cast()
 	}
@@ -261,7 +263,8 @@ func (e *Election) View(now time.Time) View {
 		if e.eligible(n, now) {
 			v.Fit = append(v.Fit, n)
 		}
-		if h, known := e.heard[n]; n != e.rules.Self && !h.Stores {
+		h, known := e.heard[n]
+		if stores := h.StoresAll || h.Stores && !e.rules.AllWrite; n != e.rules.Self && !stores {
 			v.AllStore, v.SomeOutdated = false, v.SomeOutdated || known
 		}
 	}

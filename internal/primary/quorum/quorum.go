@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/primary/term"
 	"healer/topology"
 )
 
@@ -176,7 +177,12 @@ func Unread(q topology.Quorum, lost string, obs topology.Observation) []string {
 
 // Kept reports whether every commit that a lost node has acknowledged is on one of the survivors.
 func Kept(q topology.Quorum, lost string, obs topology.Observation) bool {
-	return q.Needed > 0 && !q.Waived && !q.MissedTables && caughtUp(q, lost, obs) && len(Unread(q, lost, obs)) == 0
+	return Received(q, lost, obs) && !q.MissedTables && !slices.ContainsFunc(obs.Nodes, term.Overtaken)
+}
+
+// Received is Kept, except that a survivor may have skipped some changes of those commits.
+func Received(q topology.Quorum, lost string, obs topology.Observation) bool {
+	return q.Needed > 0 && !q.Waived && caughtUp(q, lost, obs) && len(Unread(q, lost, obs)) == 0
 }
 
 // Awaited describes the nodes that the successor of a lost node must wait for; empty if there are none. last is the lost node's

@@ -18,13 +18,30 @@ func Withheld(n topology.NodeState, peer string, obs topology.Observation) strin
 	_, fenced := n.FenceOf(peer)
 	switch {
 	case fenced && term.WasDeposed(obs, peer):
-		return "the unreplicated transactions of the old primary " + peer + " have not been undone yet"
+		return "the unreplicated transactions of " + peer + " have not been undone yet"
 	case term.WasBehind(obs, peer):
 		return peer + " was lagging when the primary changed"
 	case obs.Barred(peer, term.CannotFollow):
 		return peer + " is about to be rebuilt"
+	case dispensablyOvertaken(n, peer, obs):
+		return peer + " has applied changes out of order"
 	}
 	return ""
+}
+
+// dispensablyOvertaken spares a peer without which commits would stop, because the repair of its rows waits for them.
+func dispensablyOvertaken(n topology.NodeState, peer string, obs topology.Observation) bool {
+	if state, _ := obs.Node(peer); !term.Overtaken(state) {
+		return false
+	}
+	all, sound := links(n, obs), 0
+	for _, l := range all {
+		other, _ := obs.Node(l.peer)
+		if other.Reachable && l.slot.Active && !term.Overtaken(other) && Withheld(n, l.peer, obs) == "" {
+			sound++
+		}
+	}
+	return sound >= confirmersAmong(len(all))
 }
 
 // Confirmers is Wanted without the peers that are Withheld or have no slot.

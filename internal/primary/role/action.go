@@ -39,7 +39,7 @@ const (
 	// EndMigrations ends the sessions on the own server whose schema change waits for confirmation.
 	EndMigrations Kind = "terminate the sessions of unconfirmed migrations"
 	// Fence disables the subscriptions in Links, once they have applied what they have received.
-	Fence Kind = "disable the subscriptions to the old primary"
+	Fence Kind = "disable the subscriptions to a lost node"
 	// AwaitApplied waits until the Subscribers have applied what Nodes had committed when the wait began.
 	AwaitApplied Kind = "wait for replication"
 	// AwaitSchema waits until the schema changes of Nodes have reached the other nodes. A successor also takes the latest roles.
@@ -50,7 +50,7 @@ const (
 	TakeSequences Kind = "advance the sequences"
 	// Mark creates Marks and holds Links. It fails while one of Nodes is rejoining, because that rejoin may
 	// have looked for marks already. It returns the Nodes on which a mark is missing.
-	Mark Kind = "record the last transaction of the old primary"
+	Mark Kind = "record the last transaction of a lost node or an old primary"
 	// Unmark removes Marks, and then releases the held Links.
 	Unmark Kind = "remove the records of an earlier change of primary"
 	// SetStandbyNames sets the own server's synchronous_standby_names to Text. Nodes are the names that it lists now, and that
@@ -61,7 +61,7 @@ const (
 	// SetFlushing gives the subscriptions in Links the synchronous_commit that they have there.
 	SetFlushing Kind = "set synchronous_commit of a subscription"
 	// Receive stores and confirms what the provider of the own subscription in Links commits, until it is cancelled or fails.
-	Receive Kind = "store the primary's commits"
+	Receive Kind = "store another node's commits"
 	// ApplyStored applies the stores of the own, fenced subscription in Links, and removes their marks.
 	ApplyStored Kind = "apply the commits that it has stored on disk"
 	// RetireStores removes the marks of the stores in Links. For a store of the own node's commits, it first makes sure that its
@@ -71,6 +71,10 @@ const (
 	RemoveStores Kind = "remove old files of stored commits"
 	// FreeSenders ends the wait of a commit on the own server that holds a lock which the walsenders need.
 	FreeSenders Kind = "terminate a waiting commit that blocks replication"
+	// FreeWorkers ends the waits of commits on the own server that are in a deadlock with those on one of Nodes.
+	FreeWorkers Kind = "terminate a waiting commit that blocks an apply worker"
+	// ForgetOvertaken removes those marks of the own subscriptions in Links.
+	ForgetOvertaken Kind = "remove the server's record of changes that were applied out of order"
 	// SaveCaughtUp stores that Server has caught up, for Saved.
 	SaveCaughtUp Kind = "save whether the node has caught up"
 )

@@ -30,9 +30,12 @@ type agent struct {
 	in       role.Input
 	answer   role.Answer
 	running  []*action
-	receiver *store
-	ladder   ladder.Ladder
-	rebuild  *rebuild
+	// receivers are by their providers' indexes.
+	receivers []*store
+	// lost are the nodes of whose failure the answer knows.
+	lost    []string
+	ladder  ladder.Ladder
+	rebuild *rebuild
 	// silentFor counts, for each server, the ticks since it last answered.
 	silentFor []int
 	// news is set if an input of the role has changed.
@@ -62,6 +65,7 @@ func (w *world) startAgent(n *node) {
 	n.agent = &agent{
 		election:  election.New(rules, n.disk.votes, w.rand.Uint32()|1, w.clock()),
 		role:      role.New(n.name, role.Saved{Served: n.disk.votes.Served, CaughtUp: n.disk.caughtUp}, lease, w.clock()),
+		receivers: make([]*store, len(w.nodes)),
 		silentFor: make([]int, len(w.nodes)),
 	}
 	n.role.Remove(w.removed)
@@ -145,7 +149,9 @@ func (w *world) runAgent(n *node) {
 func (w *world) stepRole(n *node, view election.View) {
 	in := &n.in
 	in.Now, in.View, in.Policy, in.World.Self, in.World.Orders = w.clock(), view, w.policy, n.name, w.orders
-	if !w.policy.OneWriter {
+	n.lost = in.World.Lost()
+	in.Balancers = role.Balancers{}
+	if !w.policy.OneWriter && !w.tenant {
 		in.Balancers = role.Balancers{Any: true, Follow: true, Misled: w.balanced == n, Elsewhere: w.balanced != n && w.balanced != nil}
 	}
 	answer, actions := n.role.Step(*in)
@@ -198,7 +204,7 @@ func (w *world) advance(n *node, a *action) bool {
 			n.in.World.Observation, n.in.ReadAt = a.seen, a.began
 		}
 		if a.Kind == role.Receive {
-			w.endReceiver(n)
+			w.endReceiver(n, w.node(a.Node))
 		}
 		n.in.Results, n.news = append(n.in.Results, *a.result), true
 		return true
@@ -333,6 +339,12 @@ func (w *world) onOwnServer(n *node, a *action) {
 		w.removeStores(n)
 	case role.FreeSenders:
 		n.catalogLocked = false
+	case role.FreeWorkers:
+		n.deadlocked = false
+	case role.ForgetOvertaken:
+		for _, l := range a.Links {
+			n.from[w.node(l.Subscription.Provider).index].overtaken = nil
+		}
 	case role.EndMigrations:
 		w.endSessions(n)
 	case role.TakeSequences:

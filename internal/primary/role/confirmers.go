@@ -39,7 +39,7 @@ func (s *step) listsOnlyConfirmers() bool {
 }
 
 // keepFlushing has each subscription flush every commit, because otherwise it confirms only after wal_writer_delay. But a node that does
-// so cannot keep up with many clients, so it stops while it is busy and the receivers confirm. The primary undoes that if they are gone.
+// so cannot keep up with many clients, so it stops while it is busy and the receivers confirm. The writer undoes that if they are gone.
 func (s *step) keepFlushing() {
 	var wrong []primary.Link
 	for _, n := range s.World.Observation.Nodes {
@@ -64,9 +64,9 @@ func (s *step) flushing(n topology.NodeState, sub topology.Subscription) string 
 	own, off := n.Name == s.node, sub.SynchronousCommit == "off"
 	switch {
 	case sub.Provider == "" || n.InRecovery:
-	case own && s.Busy && !sub.Skipped && quorum.OnReceipt(s.observed(sub.Provider)):
+	case own && slices.Contains(s.Busy, sub.Provider) && !sub.Skipped && quorum.OnReceipt(s.observed(sub.Provider)):
 		return "off"
-	case off && !n.FlushesOften && (own || sub.Provider == s.node && s.answer.Serves != 0 && !quorum.OnReceipt(s.own)):
+	case off && !n.FlushesOften && (own || sub.Provider == s.node && s.takesWrites() && !quorum.OnReceipt(s.own)):
 		return "local"
 	}
 	return sub.SynchronousCommit

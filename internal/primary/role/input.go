@@ -25,8 +25,10 @@ type Input struct {
 	SchemaStopsLinks bool
 	// MissTables are the nodes with a subscription that drops the changes of some published table.
 	MissTables []string
-	// Busy is set if the primary commits faster than the own node can flush each commit.
-	Busy bool
+	// Busy are the nodes that commit faster than the own node can flush each commit.
+	Busy []string
+	// Unrecorded are the nodes that fail to record their schema changes.
+	Unrecorded []string
 	// Stopping is set once the agent has been told to stop.
 	Stopping bool
 	// Requests and Results are those that have arrived since the last Step.
@@ -38,7 +40,7 @@ type Input struct {
 type Policy struct {
 	// OneWriter is writers: primary, and Quorum is commit: quorum.
 	OneWriter, Quorum bool
-	// Receivers is set if agents may confirm commits. That takes one writer, whose schema changes are recorded: only then can a
+	// Receivers is set if agents may confirm commits. That takes recorded schema changes: only then can a
 	// node apply a store without the node that has sent it.
 	Receivers bool
 	// EndsSessions allows the agent to end the sessions of clients on a former primary.
@@ -83,8 +85,9 @@ type Reply struct {
 type Answer struct {
 	// Fit is set if the node may be elected, or keep the role.
 	Fit bool
-	// NotWritable is why /writable fails; empty if it succeeds.
-	NotWritable string
+	// NotWritable is why /writable and /primary fail. Lacks is why only /writable does: the node may not show what clients
+	// have written on other nodes.
+	NotWritable, Lacks string
 	// Serves is the election win (election.View.Win) for which all conditions to serve hold; 0 if there is none.
 	Serves uint64
 	// Why and Remedy explain that there is no primary. VacantSince is since when clients have had none, or else zero.

@@ -26,7 +26,7 @@ type reading struct {
 
 func (s *step) digest() {
 	w, obs, lost := s.World, s.World.Observation, s.World.Lost()
-	receivers := s.confirmsOnReceipt()
+	receivers := s.confirmsOnReceipt(s.node)
 	if was := s.reading; was.at.Equal(s.ReadAt) && was.receivers == receivers && was.quorum == s.Policy.Quorum && slices.Equal(was.lost, lost) {
 		return
 	}

@@ -42,7 +42,7 @@ func (s *step) reportSettings() {
 		case !t.stuck():
 		case t.kind == SetWritable, t.kind == SetReadOnly && t.wanted:
 			s.cannot("read_only_unset", t.kind, cmp.Or(t.subject, s.node), t.Err)
-		case t.kind == FreeSenders && t.wanted && !s.own.Reachable:
+		case t.kind == FreeSenders && t.wanted && !s.own.Reachable, t.kind == FreeWorkers && t.wanted:
 			s.cannot("sessions_remain", t.kind, s.node, t.Err)
 		case s.Policy.Quorum && (t.kind == SetStandbyNames || t.kind == SetFlushing), t.kind == ResetStandbyNames && t.wanted:
 			s.cannot("quorum_unset", t.kind, s.node, t.Err)

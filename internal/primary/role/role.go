@@ -40,6 +40,9 @@ type Role struct {
 	writable writable
 	servers  map[string]*server
 	order    order
+	// These are for writers: all.
+	survival   survival
+	overtaking overtaking
 	// graceUntil is until when a node whose lease has ended keeps its clients, because no other node can have been elected.
 	graceUntil time.Time
 	// announced is the latest term that is known to have served, since announcedAt. servedAt is when a primary was last seen to serve.
@@ -50,15 +53,15 @@ type Role struct {
 }
 
 type tables struct {
-	takeover, serving, handover, catchUp []row
-	duties                               []duty
+	takeover, serving, handover, catchUp, survival []row
+	duties                                         []duty
 }
 
 // New returns the Role of a node's or witness's agent.
 func New(node string, saved Saved, lease time.Duration, now time.Time) *Role {
 	r := &Role{
 		node: node, announced: saved.Served, servedAt: now, servers: map[string]*server{},
-		tables:   tables{takeoverTable(), servingTable(), handoverTable(), catchUpTable(), duties()},
+		tables:   tables{takeoverTable(), servingTable(), handoverTable(), catchUpTable(), survivalTable(), duties()},
 		writable: writable{saved: saved.CaughtUp},
 	}
 	if saved.Served.Node == node { // an agent that restarts is likely to keep the role

@@ -319,7 +319,7 @@ const scriptSeeds = 3
 
 func TestScripts(t *testing.T) {
 	t.Parallel()
-	for _, s := range slices.Concat(scripts, storeScripts) {
+	for _, s := range slices.Concat(scripts, storeScripts, writerScripts) {
 		for seed := range uint64(scriptSeeds) {
 			var log strings.Builder
 			if err := s.play(seed, "", &log); err != nil {
@@ -342,7 +342,7 @@ func TestEveryConditionIsNeeded(t *testing.T) {
 }
 
 func firstFailure(removed string) error {
-	for _, s := range slices.Concat(scripts, storeScripts) {
+	for _, s := range slices.Concat(scripts, storeScripts, writerScripts) {
 		if err := s.play(0, removed, nil); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}

@@ -14,7 +14,8 @@ type commit struct {
 	parent *commit
 	// number is what it has taken from the sequence.
 	depth, number int
-	lsn           int
+	// lsn is its place in the log of the node with the index origin.
+	origin, lsn int
 	// appliedOn has a bit for each server on which it has taken effect.
 	appliedOn uint
 }
@@ -38,8 +39,9 @@ type subscription struct {
 	// starved keeps it from receiving anything, and unreceived does the same to its agent's receiver.
 	starved, unreceived bool
 	// stores are the marks of its agent's stores. fencedAt is when it last was not fenced.
-	stores   []string
-	fencedAt int
+	stores    []string
+	fencedAt  int
+	overtaken []string
 }
 
 // server is a model of PostgreSQL.
@@ -70,8 +72,8 @@ type server struct {
 	// With a typo in its configuration, a reload changes nothing. refusingSince is since when it admits no client, or 0.
 	typo          bool
 	refusingSince int
-	// catalogLocked keeps every commit from being confirmed.
-	catalogLocked bool
+	// Either keeps every commit from being confirmed.
+	catalogLocked, deadlocked bool
 }
 
 func (n *node) crash() {
@@ -121,7 +123,7 @@ func (w *world) replicate() {
 			if !to.streams(from) || !to.applies() || w.chance(3) {
 				continue
 			}
-			for ; sub.progress < len(from.log); sub.progress++ {
+			for ; sub.progress < len(from.log) && !w.awaitsEarlier(to, from.log[sub.progress]); sub.progress++ {
 				to.apply(from.log[sub.progress])
 			}
 			sub.confirmed = sub.progress
@@ -146,7 +148,7 @@ func (w *world) runClients() {
 
 func (w *world) commit(n *node) {
 	n.sequence++
-	c := &commit{parent: n.head, depth: n.head.depth + 1, number: n.sequence, lsn: len(n.log) + 1}
+	c := &commit{parent: n.head, depth: n.head.depth + 1, number: n.sequence, origin: n.index, lsn: len(n.log) + 1}
 	n.apply(c)
 	n.log, n.waiting, n.session = append(n.log, c), append(n.waiting, c), false
 }
@@ -162,7 +164,7 @@ func (w *world) acknowledge(n *node, c *commit) bool {
 			confirmations++
 		}
 	}
-	if confirmations < n.names.Needed || n.catalogLocked {
+	if confirmations < n.names.Needed || n.catalogLocked || n.deadlocked {
 		return false
 	}
 	w.acknowledgedAt = w.now
@@ -170,7 +172,7 @@ func (w *world) acknowledge(n *node, c *commit) bool {
 	case !w.promised || w.acknowledged.includes(c):
 	case !c.includes(w.acknowledged):
 		w.fail("%s acknowledges a commit without an earlier one that was acknowledged", n.name)
-	case c.number <= c.parent.number:
+	case c.number <= c.parent.number && !w.tenant:
 		w.fail("%s gives the number %d again", n.name, c.number)
 	case w.policy.Quorum && 2*w.copies(c) < len(w.nodes):
 		w.fail("%s acknowledges a commit that only %d nodes have", n.name, w.copies(c))
@@ -210,6 +212,7 @@ func (w *world) read(host, n *node) topology.NodeState {
 		from := n.from[peer.index]
 		sub := topology.Subscription{Name: n.name, Provider: peer.name, Enabled: from.enabled(), Progress: topology.LSN(from.progress)}
 		sub.Stores = slices.Clone(from.stores)
+		sub.Overtaken = from.overtaken
 		if w.applying(n, peer) {
 			sub.Worker = topology.WorkerBusy
 		}

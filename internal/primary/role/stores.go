@@ -15,31 +15,50 @@ import (
 // receiveAgainAfter is the pause after a receiver has failed for a lasting reason, because each new one reads the node's backlog again.
 const receiveAgainAfter = 15 * time.Second
 
-// confirmsOnReceipt reports whether agents confirm commits themselves. One of an earlier release would take over without what they
+// confirmsOnReceipt reports whether agents confirm a node's commits themselves. One of an earlier release would take over without what they
 // have stored. While an agent is down, the servers' lists show that it was upgraded.
-func (s *step) confirmsOnReceipt() bool {
+func (s *step) confirmsOnReceipt(writer string) bool {
+	if slices.Contains(s.Unrecorded, writer) {
+		return false
+	}
 	return s.Policy.Receivers && s.quorumRequired() && !s.View.SomeOutdated &&
 		(s.View.AllStore || slices.ContainsFunc(s.World.Observation.Nodes, quorum.ListsReceivers))
 }
 
+// takesWrites reports whether clients are meant to write on the own node.
+func (s *step) takesWrites() bool { return !s.Policy.OneWriter || s.answer.Serves != 0 }
+
+func (s *step) keepReceivers() {
+	for _, peer := range s.peers() {
+		s.keepReceiver(peer)
+	}
+}
+
 // keepReceiver goes on while no node holds the role, because the clients of the last primary do too.
-func (s *step) keepReceiver() {
-	from, t := s.View.Served.Node, s.task(Receive, "")
+func (s *step) keepReceiver(from string) {
+	writer, goesOn, begins, since := true, true, s.observed(from).Reachable, time.Time{}
+	if v := s.View; s.Policy.OneWriter {
+		writer = v.Served.Node == from
+		goesOn = v.Node == "" || v.Node == from
+		begins = v.Stage == election.Serving && v.Node == from
+		since = s.announcedAt
+	}
+	t := s.task(Receive, from)
 	sub, reads := s.own.From(from)
 	switch {
-	case !s.confirmsOnReceipt() || !reads || from == "" || s.Stopping || !s.mayConfirm(sub):
+	case !writer, !reads, s.Stopping, !s.confirmsOnReceipt(from), !s.mayConfirm(sub):
 		t.Err = nil
 	case t.running != 0:
-		t.wanted = !t.started.Before(s.announcedAt) && (s.View.Node == "" || s.View.Node == from)
-	case s.View.Stage == election.Serving && s.View.Node == from && s.task(ApplyStored, from).running == 0:
+		t.wanted = goesOn && !t.started.Before(since)
+	case begins && s.task(ApplyStored, from).running == 0:
 		pause := checkEvery
 		if t.stuck() {
 			pause = receiveAgainAfter
 		}
-		if t.began.Before(s.announcedAt) {
+		if t.began.Before(since) {
 			pause = 0
 		}
-		s.start(t, t.ended.Add(pause), Action{Links: []primary.Link{{Node: s.node, Subscription: sub}}})
+		s.start(t, t.ended.Add(pause), Action{Node: from, Links: []primary.Link{{Node: s.node, Subscription: sub}}})
 	}
 }
 
@@ -54,9 +73,9 @@ func (s *step) mayConfirm(sub topology.Subscription) bool {
 
 // applyStores waits for the fence, because until then the apply worker may use the replication origin.
 func (s *step) applyStores() {
-	receiver := s.task(Receive, "")
-	s.readSince(receiver.ended)
 	for _, sub := range s.own.Subscriptions {
+		receiver := s.task(Receive, sub.Provider)
+		s.readSince(receiver.ended)
 		if len(sub.Stores) == 0 || !s.storesCount(sub.Provider) {
 			continue
 		}
@@ -100,6 +119,8 @@ func (s *step) storesCount(provider string) bool {
 	switch {
 	case restore.Of(s.World.Observation).Stage.Reached(restore.Saved): // it would bring back what the restore undoes
 		return false
+	case !s.Policy.OneWriter:
+		return !term.WasDeposed(s.World.Observation, provider) || s.unreadConfirmers([]string{provider}) != ""
 	case v.Stage == election.Serving:
 		return v.Node == provider
 	case term.WasDeposed(s.World.Observation, provider):
@@ -132,14 +153,14 @@ func (s *step) awaitedStore() string {
 	return ""
 }
 
-// retireStores is the primary's duty, because a store's own agent may be dead, or may have lost it.
+// retireStores is a writer's duty, because a store's own agent may be dead, or may have lost it.
 func (s *step) retireStores() {
-	if s.answer.Serves == 0 {
+	if !s.takesWrites() || !s.own.Reachable {
 		return
 	}
 	for _, n := range s.World.Observation.Nodes {
 		for _, sub := range n.Subscriptions {
-			if len(sub.Stores) == 0 {
+			if len(sub.Stores) == 0 || !s.retires(n, sub.Provider) {
 				continue
 			}
 			sub.Stores = slices.DeleteFunc(slices.Clone(sub.Stores), func(mark string) bool { return s.mayGrow(n, mark) })
@@ -148,6 +169,12 @@ func (s *step) retireStores() {
 			}
 		}
 	}
+}
+
+// retires reports whether a node's stores are of this node's commits, or of a tail.
+func (s *step) retires(n topology.NodeState, provider string) bool {
+	_, fenced := n.FenceOf(provider)
+	return s.Policy.OneWriter || provider == s.node || fenced && !s.storesCount(provider)
 }
 
 // mayGrow reports whether the receiver of a node's store may still be connected.

@@ -21,10 +21,13 @@ type store struct {
 
 // receiving returns the store whose receiver is connected to that provider; nil if there is none.
 func (n *node) receiving(from *node) *store {
-	if n.agent == nil || n.receiver == nil || n.receiver.Provider != from.name || !from.up || from.starts != n.receiver.starts {
+	if n.agent == nil || !from.up {
 		return nil
 	}
-	return n.receiver
+	if s := n.receivers[from.index]; s != nil && s.starts == from.starts {
+		return s
+	}
+	return nil
 }
 
 // receive takes a receiver a step further, and reports whether it goes on.
@@ -33,9 +36,10 @@ func (w *world) receive(n *node, a *action) bool {
 	sub := &n.from[from.index]
 	if a.goal == nil && n.up && n.reaches(from) && !sub.fenced && !n.diskFull {
 		w.trace(n, "begins a store of", from.name)
-		a.goal, n.receiver = []int{}, &store{Store: term.Store{Provider: from.name, Sender: uint32(w.now), ID: fmt.Sprint(w.now)}, starts: from.starts}
-		mark := n.receiver.Name("")
-		sub.stores, n.disk.stores[mark] = append(sub.stores, mark), n.receiver
+		s := &store{Store: term.Store{Provider: from.name, Sender: uint32(w.now), ID: fmt.Sprint(w.now)}, starts: from.starts}
+		a.goal, n.receivers[from.index] = []int{}, s
+		mark := s.Name("")
+		sub.stores, n.disk.stores[mark] = append(sub.stores, mark), s
 	}
 	s := n.receiving(from)
 	if s == nil || !n.up || n.diskFull || w.chance(5) && (sub.fenced || !slices.Contains(sub.stores, s.Name(""))) {
@@ -48,13 +52,13 @@ func (w *world) receive(n *node, a *action) bool {
 }
 
 // endReceiver removes the mark of a store that the node has applied.
-func (w *world) endReceiver(n *node) {
-	if s := n.receiver; s != nil && n.up && !w.glitch() {
+func (w *world) endReceiver(n, from *node) {
+	if s := n.receivers[from.index]; s != nil && n.up && !w.glitch() {
 		if sub := &n.from[w.node(s.Provider).index]; sub.progress >= len(s.commits) {
 			sub.unmark(s.Name(""))
 		}
 	}
-	n.receiver = nil
+	n.receivers[from.index] = nil
 }
 
 func (s *subscription) unmark(marks ...string) {

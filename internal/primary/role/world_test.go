@@ -53,7 +53,9 @@ type world struct {
 	primary, balanced *node
 	balancedAt        int
 	clientsIdle       bool
-	replies           []role.Reply
+	// tenant is set if clients stay on balanced until that has failed, whichever node is the primary.
+	tenant  bool
+	replies []role.Reply
 
 	// promised is set while the policy and the faults so far allow no acknowledged commit to be lost. acknowledged is the latest.
 	promised       bool
@@ -77,6 +79,7 @@ type setup struct {
 func setups() (all []setup) {
 	for _, nodes := range []int{3, 5} {
 		all = append(all, setup{nodes, false, false, planner.ModeObserve, false})
+		all = append(all, setup{nodes, false, true, planner.ModeAuto, true})
 		for _, mode := range []planner.Mode{planner.ModeAuto, planner.ModeAdvise} {
 			for i := range 4 {
 				all = append(all, setup{nodes, i&1 != 0, i&2 != 0, mode, false})
@@ -157,7 +160,7 @@ func (w *world) checkHealth() {
 		switch {
 		case w.primary != nil:
 			w.fail("both %s and %s are the primary", w.primary.name, n.name)
-		case w.promised && !n.head.includes(w.acknowledged):
+		case w.promised && !w.tenant && !n.head.includes(w.acknowledged):
 			w.fail("%s serves without an acknowledged commit", n.name)
 		case n.refusingSince != 0 && w.now-n.refusingSince > 3*second && !w.rough:
 			w.fail("%s serves, and admits no client", n.name)
@@ -168,6 +171,8 @@ func (w *world) checkHealth() {
 	}
 	switch {
 	case w.policy.OneWriter:
+	case w.tenant:
+		w.moveTenant()
 	case w.primary == w.balanced:
 		w.balancedAt = w.now
 	case w.balanced == nil || w.now-w.balancedAt > 3:

@@ -43,7 +43,7 @@ func (t *tailAttempt) awaitMigration(ctx context.Context, statements []journal.R
 		return &topology.Fault{
 			Class: topology.Conflict, Code: codeMigrationLeftOut, Node: t.plan.Node,
 			Hint: fmt.Sprintf("run the migration again on %s, or undo it on %s after SET healer.record_ddl = off; %[2]s then rejoins by itself", t.source.Name, t.plan.Node),
-			Err: fmt.Errorf("the former primary %s ran a migration that no other node has received, so %s on %[1]s is not the same as on %[3]s; the change was: %s",
+			Err: fmt.Errorf("%s ran a migration that no other node has received, so %s on %[1]s is not the same as on %[3]s; the change was: %s",
 				t.plan.Node, d.Object, t.source.Name, statements[at]),
 		}
 	}

@@ -69,7 +69,7 @@ func noSource(obs topology.Observation, node string) error {
 	fault := &topology.Fault{
 		Class: topology.Conflict, Code: string(planner.ComparisonWaits), Node: node,
 		Hint: "another node may have to rejoin first: see healer status",
-		Err:  fmt.Errorf("cannot rejoin the former primary %s yet: its rows must first be compared with an up-to-date node, and none is available", node),
+		Err:  fmt.Errorf("cannot rejoin %s yet: its rows must first be compared with an up-to-date node, and none is available", node),
 	}
 	if len(down) > 0 {
 		fault.Err = fmt.Errorf("%w: start %s", fault.Err, strings.Join(down, ", "))

@@ -14,6 +14,8 @@ import (
 	"healer/internal/data/server/access"
 	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
+	"healer/internal/primary"
+	"healer/internal/primary/quorum"
 	"healer/internal/primary/term"
 	"healer/planner"
 	"healer/postgres"
@@ -21,7 +23,7 @@ import (
 	"healer/topology"
 )
 
-// A tail is the transactions that a deposed primary had committed but not sent. All work on it happens while the node is still
+// A tail is the transactions that a deposed node had committed but not sent. All work on it happens while the node is still
 // fenced, that is, while the other nodes' subscriptions to it are disabled. That keeps the tail away from apply workers and
 // comparisons, and preserves the slots from which it can be decoded again. So after any failure, the next run can continue from
 // the tail marks: records on the node's server of which transactions are left out.
@@ -38,7 +40,7 @@ func (r *Run) passTail(ctx context.Context, p planner.Plan, reader string) (said
 	if err != nil {
 		return "", err
 	}
-	obs, err := r.waiter.Refresh(ctx)
+	obs, err := r.depose(ctx, p.Node)
 	if err != nil {
 		return "", err
 	}
@@ -55,6 +57,23 @@ func (r *Run) passTail(ctx context.Context, p planner.Plan, reader string) (said
 		}
 	}
 	return said, r.advanceReader(ctx, reader, p.Node, marks)
+}
+
+// depose marks a writer that is back before the agents have done so, and returns a new observation.
+func (r *Run) depose(ctx context.Context, node string) (topology.Observation, error) {
+	obs, err := r.waiter.Refresh(ctx)
+	marks := primary.Depose(obs, node, r.Terms.Quorum)
+	if err != nil || len(marks) == 0 {
+		return obs, err
+	}
+	for _, m := range marks {
+		on := r.Servers[m.On]
+		name := mark.OwedRowsOf(on.Database(), node, node) + m.Rows
+		if _, err := on.MarkFirst(ctx, name, name); err != nil {
+			return obs, err
+		}
+	}
+	return r.waiter.Refresh(ctx)
 }
 
 // keepTail withdraws the last decision about the node's tail, which no reader has passed yet. Some rows may have been restored
@@ -265,8 +284,12 @@ func (t *tailAttempt) decide(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	t.applied.Obstacle = conflict.OneWriter
-	if !t.Terms.OneWriter {
+	switch {
+	case t.Terms.OneWriter:
+		t.applied.Obstacle = conflict.OneWriter
+	case quorum.Received(t.Terms.Quorum, t.plan.Node, t.Observation()):
+		t.applied.Obstacle = conflict.Unacknowledged
+	default:
 		m.From, err = t.apply(ctx, m.Span)
 		if err != nil {
 			return err
@@ -338,7 +361,7 @@ func (t *tailAttempt) since(ctx context.Context) (int64, error) {
 		}
 	}
 	if since == math.MaxInt64 {
-		return 0, fmt.Errorf("the unreplicated transactions of the former primary %s are saved instead of applied, because no other node has recorded the LSN at which the failover happened", t.plan.Node)
+		return 0, fmt.Errorf("the unreplicated transactions of %s are saved instead of applied, because no other node has recorded the LSN at which the failover happened", t.plan.Node)
 	}
 	return since, nil
 }
@@ -349,7 +372,7 @@ func (t *tailAttempt) save(ctx context.Context, span tail.Span) error {
 		return postgres.Wrap(t.plan.Node, err)
 	}
 	if n.Changes > 0 {
-		t.Log.Warn("transactions that a deposed primary had not sent are saved and left out", "node", t.plan.Node, "transactions", n.Transactions, "changes", n.Changes)
+		t.Log.Warn("transactions that a lost node had not sent are saved and left out", "node", t.plan.Node, "transactions", n.Transactions, "changes", n.Changes)
 	}
 	t.leftOut.Transactions += n.Transactions
 	t.leftOut.Changes += n.Changes
@@ -383,9 +406,9 @@ func (t *tailAttempt) replaceMark(ctx context.Context, m tailMark) error {
 
 // evidence describes the outcome, for the step's report.
 func (t *tailAttempt) evidence() string {
-	said := fmt.Sprintf("of the transactions that the deposed primary %s had not sent, %d applied and %d left out", t.plan.Node, t.applied.Transactions, t.leftOut.Transactions)
+	said := fmt.Sprintf("of the transactions that %s had not sent, %d applied and %d left out", t.plan.Node, t.applied.Transactions, t.leftOut.Transactions)
 	if !t.decided {
-		said = fmt.Sprintf("an earlier run has decided which unsent transactions of the deposed primary %s are kept", t.plan.Node)
+		said = fmt.Sprintf("an earlier run has decided which unsent transactions of %s are kept", t.plan.Node)
 	}
 	if t.leftOut.Transactions > 0 && t.applied.Obstacle != "" {
 		said += fmt.Sprintf(" (saved, see healer repairs list; applying stopped because %s)", t.applied.Obstacle)

@@ -16,6 +16,8 @@ type Terms struct {
 	Links *linkheal.Resolver
 	// OneWriter is set if clients may write only on the primary.
 	OneWriter bool
+	// Quorum is the one that the node had when it was lost, if every node takes writes under commit: quorum.
+	Quorum topology.Quorum
 	// ByColumn is set if the conflicts of some tables are merged by column.
 	ByColumn bool
 	// Primary returns the current primary; empty if there is none.

@@ -149,7 +149,7 @@ func (b *tailUndo) restore(ctx context.Context) error {
 			return err
 		}
 	}
-	return fmt.Errorf("the former primary %s cannot rejoin yet, because rows that it wrote but never replicated could not be reset to the new primary's version: %w", b.plan.Node, left)
+	return fmt.Errorf("%s cannot rejoin yet, because rows that it wrote but never replicated could not be reset to the other nodes' version: %w", b.plan.Node, left)
 }
 
 // pass compares and restores the rows once, except for those of the given waiting commits. left says why another pass is needed.
@@ -175,7 +175,7 @@ func (b *tailUndo) pass(ctx context.Context, w tail.Waiting) (left, err error) {
 }
 
 func (b *tailUndo) unsettled() error {
-	return topology.Faultf(topology.Transient, "unsettled", "clients change rows on the primary faster than they can be copied to the former primary %s; agents try again by themselves", b.plan.Node)
+	return topology.Faultf(topology.Transient, "unsettled", "clients change rows faster than they can be copied to the returned node %s; agents try again by themselves", b.plan.Node)
 }
 
 // checkSource fails if the source's rows may no longer replace the node's.
@@ -226,7 +226,7 @@ func (t *tailAttempt) linksTo(nodes ...string) []engine.Pair {
 	}).Links
 }
 
-var errStopped = errors.New("one of the former primary's subscriptions has no running apply worker; its server log says why")
+var errStopped = errors.New("one of the returned node's subscriptions has no running apply worker; its server log says why")
 
 // await runs before rows are compared again. It waits until the node and the source have applied what the readers had committed.
 //
@@ -251,7 +251,7 @@ func (b *tailUndo) await(ctx context.Context) error {
 		if !b.stuck {
 			return err
 		}
-		b.Log.Warn("an apply worker on the former primary stays stopped, so its rows are restored without waiting for it to catch up", "node", b.plan.Node, "error", err)
+		b.Log.Warn("an apply worker on the returned node stays stopped, so its rows are restored without waiting for it to catch up", "node", b.plan.Node, "error", err)
 	}
 	return b.engine.Barrier(ctx, b.linksTo(b.source.Name))
 }

@@ -67,7 +67,11 @@ func (s *Stores) applyOne(ctx context.Context, sub topology.Subscription, target
 	if err != nil {
 		return 0, err
 	}
-	report, err := replay.Stored(ctx, session, replay.Gap{Origin: sub.Provider, Tables: tables}, from,
+	gap := replay.Gap{Origin: sub.Provider, Tables: tables}
+	if s.CatchUp != nil {
+		gap.Settle = func(ctx context.Context) (topology.LSN, error) { return 0, s.CatchUp(ctx) }
+	}
+	report, err := replay.Stored(ctx, session, gap, from,
 		func(ctx context.Context, from topology.LSN) (*wal.Stream, error) {
 			return wal.OpenStored(ctx, sub.Provider, func(emit func([]byte) error) error { return store.Read(s.dirOf(m), from, emit) }), nil
 		})

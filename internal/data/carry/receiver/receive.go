@@ -32,7 +32,7 @@ const (
 	busyCommits, calmChecks = 25, 10
 )
 
-// reception is one connection to the primary, with its store.
+// reception is one connection to a writer, with its store.
 type reception struct {
 	*Stores
 	sub  topology.Subscription
@@ -98,7 +98,8 @@ func (r *reception) copySlot(ctx context.Context, conn *pgconn.PgConn) error {
 		return err
 	}
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "store_failed", Err: errors.New("the agent cannot stream the primary's commits to its own disk: the primary has too few free replication slots or walsenders"),
+		Class: topology.Permanent, Code: "store_failed",
+		Err:  fmt.Errorf("the agent cannot stream the commits of %s to its own disk: %[1]s has too few free replication slots or walsenders", r.sub.Provider),
 		Hint: fmt.Sprintf("raise max_replication_slots and max_wal_senders by %d on each node, and restart the servers", len(r.Servers)+1),
 	}
 }
@@ -116,7 +117,7 @@ func (r *reception) markUnlessFenced(ctx context.Context, tx postgres.Tx) error 
 }
 
 func (r *reception) unfollowed() error {
-	return topology.Faultf(topology.Conflict, "store_failed", "the agent has stopped keeping a local copy of the primary's commits, because subscription %s on %s was disabled or altered; it starts again once the subscription is enabled", r.sub.Name, r.Node)
+	return topology.Faultf(topology.Conflict, "store_failed", "the agent has stopped keeping a local copy of the publisher's commits, because subscription %s on %s was disabled or altered; it starts again once the subscription is enabled", r.sub.Name, r.Node)
 }
 
 func (r *reception) run(ctx context.Context, conn *pgconn.PgConn) error {
@@ -158,9 +159,9 @@ func (r *reception) readNode(ctx context.Context) (n node, err error) {
 	return n, err
 }
 
-// followNode shrinks the store as the node applies it. It returns when the node no longer follows the primary.
+// followNode shrinks the store as the node applies it. It returns when the node no longer follows the writer.
 func (r *reception) followNode(ctx context.Context) error {
-	defer r.busy.Store(false)
+	defer r.busy.Delete(r.sub.Provider)
 	for calm := calmChecks; ; calm++ {
 		before, due := r.to.Commits()
 		if err := postgres.Pause(ctx, checkEvery); err != nil {
@@ -176,7 +177,12 @@ func (r *reception) followNode(ctx context.Context) error {
 		if now, _ := r.to.Commits(); now-before >= busyCommits {
 			calm = 0
 		}
-		r.busy.Store(calm == 0 && n.Progress < due || calm < calmChecks && r.Busy())
+		switch {
+		case calm == 0 && n.Progress < due:
+			r.busy.Store(r.sub.Provider, true)
+		case calm >= calmChecks:
+			r.busy.Delete(r.sub.Provider)
+		}
 		if err := r.to.Trim(n.Progress); err != nil {
 			return err
 		}

@@ -1,5 +1,5 @@
-// Package receiver lets an agent confirm the primary's commits as soon as they are on its disk, and gives them to its node if the
-// primary is lost. Package role decides when; docs/protocol.md has the rules.
+// Package receiver lets an agent confirm a writer's commits as soon as they are on its disk, and gives them to its node if the
+// writer is lost. Package role decides when; docs/protocol.md has the rules.
 package receiver
 
 import (
@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"healer/internal/data/carry/store"
@@ -37,18 +36,29 @@ type Stores struct {
 	Node    string
 	Servers map[string]*postgres.Server
 	Engine  *engine.Engine
+	// CatchUp waits until the node has applied what the other writers have committed, which may remove a duplicate.
+	// It is nil if there is only one writer.
+	CatchUp func(context.Context) error
 
 	// creating is held from when a store's directory is made until it has its mark.
 	creating sync.Mutex
-	busy     atomic.Bool
+	// busy has the names of the nodes that are Busy.
+	busy sync.Map
 }
 
 func (s *Stores) own() *postgres.Server { return s.Servers[s.Node] }
 
 func (s *Stores) dirOf(m term.Store) string { return filepath.Join(s.Dir, filepath.Base("/"+m.ID)) }
 
-// Busy reports whether commits arrive faster than the node can flush them one by one.
-func (s *Stores) Busy() bool { return s.busy.Load() }
+// Busy returns the nodes whose commits arrive faster than the own node can flush them one by one.
+func (s *Stores) Busy() (nodes []string) {
+	for node := range s.Servers {
+		if _, is := s.busy.Load(node); is {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
 
 // room fails if the stores must not grow.
 func (s *Stores) room() error {
@@ -58,8 +68,8 @@ func (s *Stores) room() error {
 		return err
 	}
 	return &topology.Fault{
-		Class: topology.Permanent, Code: "store_failed", Hint: "let " + s.Node + " catch up with the primary, or free space on that disk",
-		Err: fmt.Errorf("the agent has stopped storing the primary's commits: directory %s holds %d MiB, and may hold neither more than %d MiB "+
+		Class: topology.Permanent, Code: "store_failed", Hint: "let " + s.Node + " catch up, or free space on that disk",
+		Err: fmt.Errorf("the agent has stopped storing other nodes' commits: directory %s holds %d MiB, and may hold neither more than %d MiB "+
 			"nor more than is still free on its disk, which is %d MiB", s.Dir, used>>20, MaxBytes>>20, free>>20),
 	}
 }
@@ -107,7 +117,7 @@ func (s *Stores) Remove(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Retire is for the primary, and removes the marks of a node's stores. Those of earlier primaries have only what no longer counts. For
+// Retire is for a writer, and removes the marks of a node's stores. Those of other writers have only what no longer counts. For
 // one of its own commits, it first waits until the node has applied all that can be in it.
 func (s *Stores) Retire(ctx context.Context, node string, sub topology.Subscription) error {
 	for _, mark := range sub.Stores {

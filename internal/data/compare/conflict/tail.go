@@ -7,14 +7,15 @@ type Obstacle string
 
 // The obstacles.
 const (
-	OneWriter     Obstacle = "only the primary may write"
-	Unexplored    Obstacle = "the retained WAL does not show what was written after the failover"
-	TooLarge      Obstacle = "it is so large that it would block the primary's clients"
-	Truncates     Obstacle = "it truncates a table"
-	OtherShape    Obstacle = "one of its tables has a different definition on the primary"
-	WrittenSince  Obstacle = "one of its rows was written again on another node"
-	Unconstrained Obstacle = "a deferrable constraint would not be checked"
-	Refused       Obstacle = "it fails on the primary"
+	OneWriter      Obstacle = "only the primary may write"
+	Unacknowledged Obstacle = "no client was told of them, since no quorum had confirmed them"
+	Unexplored     Obstacle = "the retained WAL does not show what was written after the failover"
+	TooLarge       Obstacle = "it is so large that it would block the primary's clients"
+	Truncates      Obstacle = "it truncates a table"
+	OtherShape     Obstacle = "one of its tables has a different definition on the primary"
+	WrittenSince   Obstacle = "one of its rows was written again on another node"
+	Unconstrained  Obstacle = "a deferrable constraint would not be checked"
+	Refused        Obstacle = "it fails on the primary"
 )
 
 // The limits on the size of one such transaction. Its rows stay locked on the primary until it commits.
