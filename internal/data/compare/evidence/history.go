@@ -45,6 +45,8 @@ type History struct {
 	// byColumn lists the tables for which changes to individual columns are kept, using at most mostBytes.
 	byColumn  []topology.TableName
 	mostBytes int
+	// recent, if set, has only the end of the same WAL.
+	recent *History
 
 	mu sync.Mutex
 	// opened is when the WAL was last opened, and until the LSN up to which it has been read (0 if it has not). problem is the
@@ -128,17 +130,13 @@ func (n Node) consult(ctx context.Context, tab *schema.Table, columns []schema.K
 	if h == nil || len(keys) == 0 {
 		return nil
 	}
-	var id int64
-	got, err := db.Query(ctx, n.Conn, `SELECT $1::regclass::oid`, []byte(tab.SQL()))
-	if err == nil {
-		err = db.Numbers(got[0], &id)
-	}
+	relation, err := n.oidOf(ctx, tab)
 	if err != nil {
-		return fmt.Errorf("cannot look up the OID of table %s on %s, which is needed to find the table's changes in the WAL: %w", tab.Name, n.Name, err)
+		return err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	relation, hash := uint32(id), newKeyHash(h.seed, columns) //nolint:gosec // an oid
+	hash := newKeyHash(h.seed, columns)
 	current := !n.Seen.IsZero() && h.opened.After(n.Seen) || timesOnly && h.endsWith(relation, hash, keys, versions)
 	if !current || h.problem != nil {
 		h.opened = time.Now()
@@ -178,6 +176,18 @@ func (n Node) consult(ctx context.Context, tab *schema.Table, columns []schema.K
 		}
 	}
 	return nil
+}
+
+func (n Node) oidOf(ctx context.Context, tab *schema.Table) (uint32, error) {
+	var id int64
+	got, err := db.Query(ctx, n.Conn, `SELECT $1::regclass::oid`, []byte(tab.SQL()))
+	if err == nil {
+		err = db.Numbers(got[0], &id)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("cannot look up the OID of table %s on %s, which is needed to find the table's changes in the WAL: %w", tab.Name, n.Name, err)
+	}
+	return uint32(id), nil //nolint:gosec // an oid
 }
 
 // endsWith reports whether every version has the stamp of the last change to its row that has been read from the WAL.

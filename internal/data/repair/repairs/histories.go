@@ -49,7 +49,9 @@ func (r *Repair) history(n topology.NodeState) *evidence.History {
 	}
 	key := server{n.Name, n.Identity}
 	if all.of[key] == nil {
-		all.of[key] = evidence.NewHistory(history.Open(g.engine, g.servers[n.Name], n.Name), g.servers[n.Name].Session, g.cfg.ByColumn...)
+		s := g.servers[n.Name]
+		whole := evidence.NewHistory(history.Open(g.engine, s, n.Name), s.Session, g.cfg.ByColumn...)
+		all.of[key] = evidence.WithRecent(whole, history.OpenRecent(g.engine, s, n.Name))
 	}
 	return all.of[key]
 }

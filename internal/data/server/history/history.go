@@ -52,7 +52,15 @@ const (
 // Where Healer's record on the server (the history mark) does not say when the retained WAL begins, Since is the time at which
 // the WAL was opened.
 func Open(e Engine, server Server, node string) evidence.OpenLog {
-	r := reader{e, server, node}
+	return reader{engine: e, server: server, node: node}.opener()
+}
+
+// OpenRecent is like Open, but reads only the WAL that recovery slots retain: on a healthy mesh, the last half minute.
+func OpenRecent(e Engine, server Server, node string) evidence.OpenLog {
+	return reader{engine: e, server: server, node: node, recent: true}.opener()
+}
+
+func (r reader) opener() evidence.OpenLog {
 	return func(ctx context.Context, from topology.LSN) (log evidence.Log, err error) {
 		for range attempts {
 			log, err = r.open(ctx, from)
@@ -61,7 +69,7 @@ func Open(e Engine, server Server, node string) evidence.OpenLog {
 			}
 		}
 		if err != nil {
-			return evidence.Log{}, fmt.Errorf("cannot read the recent WAL of %s: %w", node, err)
+			return evidence.Log{}, fmt.Errorf("cannot read the recent WAL of %s: %w", r.node, err)
 		}
 		return log, nil
 	}
@@ -71,6 +79,7 @@ type reader struct {
 	engine Engine
 	server Server
 	node   string
+	recent bool
 }
 
 // start is an LSN from which the WAL can be decoded, and the slot that retains it.
@@ -104,6 +113,9 @@ func (r reader) open(ctx context.Context, from topology.LSN) (evidence.Log, erro
 	t, err := r.engine.Trail(ctx, r.node)
 	if err != nil {
 		return evidence.Log{}, err
+	}
+	if r.recent {
+		t.Readable = slices.DeleteFunc(t.Readable, func(s topology.Slot) bool { return s.Kind != topology.SlotRecovery })
 	}
 	if len(t.Readable) == 0 {
 		return evidence.Log{}, fmt.Errorf("%w: start the node's agent, which creates the slot", ErrNoSlot)

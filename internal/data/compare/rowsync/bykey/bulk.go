@@ -123,7 +123,7 @@ func (b *bulk) send(ctx context.Context, edits []edit) error {
 	})
 	for _, some := range runs(edits, len(edits), func(a, b edit) bool { return a.loser == b.loser && a.by.Author == b.by.Author }) {
 		r := some[0].replica()
-		if err := r.useOrigin(ctx, some[0].by.Author); err != nil {
+		if err := r.useOrigin(ctx, some[0].by.Author, b.Survivors...); err != nil {
 			return err
 		}
 		if err := b.writeAs(ctx, r, some); err != nil {

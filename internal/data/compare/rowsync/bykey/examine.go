@@ -51,6 +51,10 @@ func (v *Verifier) examine(ctx context.Context, t *Compared, all []*Suspect, eno
 			disputed, consulted[s] = append(disputed, s), true
 		}
 	}
+	disputed, err = v.stillDisputed(ctx, t, disputed)
+	if err != nil {
+		return nil, err
+	}
 	if err := t.consult(ctx, disputed, func(*conflict.Version) bool { return true }); err != nil {
 		return nil, err
 	}

@@ -234,8 +234,9 @@ func (s *Survivor) Stamp(at, origin []byte) (keyset.Stamp, error) {
 	return keyset.Stamp{At: micros, Author: s.authors[uint32(id)]}, nil
 }
 
-// useOrigin makes the session write under the repair origin for the given node.
-func (s *Survivor) useOrigin(ctx context.Context, author string) error {
+// useOrigin makes the session write under the repair origin for the given node. If it has to wait for that, the
+// idle sessions among others give up their origins, or two comparisons could wait for each other on two nodes.
+func (s *Survivor) useOrigin(ctx context.Context, author string, others ...*Survivor) error {
 	if s.writingAs == author {
 		return nil
 	}
@@ -246,7 +247,7 @@ func (s *Survivor) useOrigin(ctx context.Context, author string) error {
 	if err := s.createOrigin(ctx, name); err != nil {
 		return err
 	}
-	err := s.takeOrigin(ctx, name)
+	err := s.takeOrigin(ctx, name, others)
 	if inUse(err) {
 		return &topology.Fault{
 			Class: topology.Conflict, Code: "lock_held", Node: s.Node, Err: err,
@@ -265,11 +266,19 @@ func (s *Survivor) useOrigin(ctx context.Context, author string) error {
 const originWait = 10 * time.Second
 
 // takeOrigin makes the session write under an origin.
-func (s *Survivor) takeOrigin(ctx context.Context, name []byte) error {
+func (s *Survivor) takeOrigin(ctx context.Context, name []byte, others []*Survivor) error {
 	for begun := time.Now(); ; {
 		_, err := db.Query(ctx, s.Conn, `SELECT pg_catalog.pg_replication_origin_session_setup($1)`, name)
 		if !inUse(err) || time.Since(begun) > originWait {
 			return err
+		}
+		for _, other := range others {
+			if other.Conn.IsBusy() || other.Conn.TxStatus() != 'I' {
+				continue
+			}
+			if err := other.Release(ctx); err != nil {
+				return err
+			}
 		}
 		select {
 		case <-ctx.Done():
