@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/repair/integrity"
 	"healer/internal/data/server/db"
@@ -30,6 +28,9 @@ func (w *Watch) round(ctx context.Context, g *mesh.Group) (err error) {
 		if err != nil {
 			back()
 		}
+		if err != nil || len(written) == 0 {
+			w.hangUp()
+		}
 	}()
 	active := w.stirred(g) || len(written)+len(unknown) > 0 || w.problems[""] != ""
 	if active {
@@ -42,12 +43,20 @@ func (w *Watch) round(ctx context.Context, g *mesh.Group) (err error) {
 	if len(r.lookups)+len(r.due) == 0 && (!active || len(w.breaches)+len(w.awaiting) == 0) {
 		return nil
 	}
-	r.conn, err = w.o.Server.Session(ctx)
-	if err != nil {
-		return err
+	if w.conn == nil || w.conn.IsClosed() {
+		w.conn, err = w.o.Server.Session(ctx)
+		if err != nil {
+			return err
+		}
 	}
-	defer postgres.Hangup(r.conn)
 	return r.run(ctx)
+}
+
+func (w *Watch) hangUp() {
+	if w.conn != nil {
+		postgres.Hangup(w.conn)
+		w.conn = nil
+	}
 }
 
 // survey reads the stamps, and the definitions unless they can be reused.
@@ -94,7 +103,6 @@ func (w *Watch) define(ctx context.Context) error {
 type round struct {
 	*Watch
 	group *mesh.Group
-	conn  *pgconn.PgConn
 
 	lookups []lookup
 	due     []*integrity.Constraint
@@ -167,7 +175,8 @@ func (r *round) search(ctx context.Context) error {
 		}
 	}
 	for _, l := range r.lookups {
-		found, err := l.constraint.Written(ctx, r.conn, l.rows.Table, l.rows.KeyColumns, l.rows.Keys, mostRows+1)
+		removed := bykey.MaybeRemoved(l.rows)
+		found, err := l.constraint.Written(ctx, r.conn, l.rows.Table, l.rows.KeyColumns, l.rows.Keys, removed, mostRows+1)
 		r.take(l.constraint, found, err)
 	}
 	r.sweep(ctx)

@@ -61,6 +61,8 @@ type Options struct {
 type Watch struct {
 	o        Options
 	breaches []integrity.Breach
+	// conn is kept while every round has written rows, because a new session has to fill its caches.
+	conn *pgconn.PgConn
 	// end is where the node's WAL has ended since moved.
 	end   topology.LSN
 	moved time.Time
@@ -122,9 +124,11 @@ func (w *Watch) take() (written []bykey.RowSet, unknown map[topology.TableName]b
 
 // Run checks until ctx ends.
 func (w *Watch) Run(ctx context.Context) {
+	defer w.hangUp()
 	for w.o.Report(findings(w.breaches)); postgres.Pause(ctx, w.o.Interval) == nil; w.o.Report(findings(w.breaches)) {
 		g, settled := w.o.Mesh()
 		if !settled {
+			w.hangUp()
 			continue
 		}
 		before := slices.Clone(w.breaches)

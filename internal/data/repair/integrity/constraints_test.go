@@ -154,7 +154,7 @@ func (b breaking) run(t *testing.T, conn *pgconn.PgConn, schema string) {
 		scanned = append(scanned, found...)
 	}
 	expect("scanned", scanned, b.scanned)
-	written, err := c.Written(t.Context(), conn, topology.TableName{Schema: schema, Name: b.table}, strings.Split(b.columns, ","), b.parsedKeys(), 10)
+	written, err := c.Written(t.Context(), conn, topology.TableName{Schema: schema, Name: b.table}, strings.Split(b.columns, ","), b.parsedKeys(), b.parsedKeys(), 10)
 	must(err)
 	expect("written", written, b.written)
 	still, err := c.Still(t.Context(), conn, slices.Concat(scanned, written))

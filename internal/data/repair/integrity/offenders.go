@@ -67,8 +67,8 @@ func (c *Constraint) Scan(ctx context.Context, conn *pgconn.PgConn, from int64, 
 }
 
 // Written returns up to most offenders that writes to these rows may have created: the rows themselves, and the children of
-// those that were deleted. The rows themselves are not checked against a NOT VALID key, which may never have accepted them.
-func (c *Constraint) Written(ctx context.Context, conn *pgconn.PgConn, table topology.TableName, columns []string, keys []keyset.Key, most int) (found []Offender, err error) {
+// those among removed that are gone. The rows themselves are not checked against a NOT VALID key, which may never have accepted them.
+func (c *Constraint) Written(ctx context.Context, conn *pgconn.PgConn, table topology.TableName, columns []string, keys, removed []keyset.Key, most int) (found []Offender, err error) {
 	if key := keyOf(c.Holders, table, columns); key != nil && c.Valid && c.whole {
 		found, err = c.among(ctx, conn, key, keys, most)
 		if err != nil {
@@ -76,10 +76,10 @@ func (c *Constraint) Written(ctx context.Context, conn *pgconn.PgConn, table top
 		}
 	}
 	key := keyOf(c.Parents, table, columns)
-	if key == nil || !c.referencesOnly(key) {
+	if key == nil || len(removed) == 0 || !c.referencesOnly(key) {
 		return found, nil
 	}
-	children, err := c.orphanedChildren(ctx, conn, key, keys, most)
+	children, err := c.orphanedChildren(ctx, conn, key, removed, most)
 	return append(found, children...), err
 }
 

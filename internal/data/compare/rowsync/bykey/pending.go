@@ -56,6 +56,18 @@ type Wrote struct {
 	Updated, Unsent bool
 	// Crossed is set if the node has applied another node's write of the row over a later one.
 	Crossed bool
+	// kept is set if none of the writes has deleted the row or changed its key.
+	kept bool
+}
+
+// MaybeRemoved returns the keys of a set, without those that the node's writes are known to have left in place.
+func MaybeRemoved(set RowSet) (keys []keyset.Key) {
+	for i, key := range set.Keys {
+		if i >= len(set.Wrote) || !set.Wrote[i].kept {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
 
 // Unknown records that a table was written but its changed rows are unknown, and why.
@@ -109,20 +121,20 @@ func (p *Pending) addTo(to writtenTables, name topology.TableName, columns []str
 		t = &writtenTable{columns: columns, keys: map[string]Wrote{}}
 		to[name] = t
 	}
-	if _, has := t.keys[id]; !has {
-		p.kept++
-	}
+	before := len(t.keys)
 	t.note(id, how)
+	p.kept += len(t.keys) - before
 }
 
 // note adds to what is known about a row. Once Crossed is set, it stays set until the row is taken.
 func (t *writtenTable) note(id string, how Wrote) {
-	was := t.keys[id]
+	was, known := t.keys[id]
+	kept := how.kept && (was.kept || !known)
 	crossed := was.Crossed || how.Crossed
 	if !how.Updated && !how.Unsent {
 		how = was
 	}
-	how.Crossed = crossed
+	how.Crossed, how.kept = crossed, kept
 	t.keys[id] = how
 }
 

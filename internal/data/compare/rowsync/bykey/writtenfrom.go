@@ -52,7 +52,7 @@ func (w *Writes) take(ctx context.Context, c *wal.Change) error {
 			return err
 		}
 		w.eachKey(from.b, c, func(key []byte, kind wal.MsgKind) {
-			how := Wrote{Updated: c.Kind == wal.MsgUpdate, Unsent: applied}
+			how := Wrote{Updated: c.Kind == wal.MsgUpdate, Unsent: applied, kept: kind != wal.MsgDelete}
 			if own && from.forgotten != c.Tx.CommitLSN && !w.note(from.name, from.columns, string(key), how) {
 				from.forgotten = c.Tx.CommitLSN
 			}
