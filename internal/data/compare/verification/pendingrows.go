@@ -253,6 +253,12 @@ func (v *Verifier) leave(table topology.TableName, why string) {
 // recordResults records in the list of differing rows which of the compared rows differ, and which are equal.
 func (v *Verifier) recordResults(set bykey.RowSet, found []bykey.Divergence, began time.Time) {
 	v.leave(set.Table, "")
+	v.mu.Lock()
+	v.state.Compared += int64(len(set.Keys))
+	v.mu.Unlock()
+	if len(found) == 0 && !v.o.Ledger.has(set.Table) {
+		return
+	}
 	differing, alike := map[string]bykey.Divergence{}, map[string]bool{}
 	for _, d := range found {
 		differing[d.Key.ID()], alike[Row{Table: set.Table, Key: d.Key}.likeness()] = d, true
@@ -270,7 +276,4 @@ func (v *Verifier) recordResults(set bykey.RowSet, found []bykey.Divergence, beg
 			v.o.Owe(set.Table, ManyDiffer)
 		}
 	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.state.Compared += int64(len(set.Keys))
 }

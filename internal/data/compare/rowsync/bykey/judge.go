@@ -81,6 +81,9 @@ func (v *Verifier) judge(ctx context.Context, t *Compared, suspects []*Suspect) 
 			confirmed = append(confirmed, s)
 		}
 	}
+	if err := v.closeReplaced(ctx, t, suspects); err != nil {
+		return err
+	}
 	confirmed, err = v.examine(ctx, t, confirmed, func(s *Suspect) bool {
 		return !t.Whole && !t.byColumn && (t.fork == nil || !t.fork.Referenced) && s.Touch.LostClash == nil && v.Policy.Conflicts.Settled(v.Situation(s))
 	})

@@ -310,18 +310,18 @@ func (v *Verifier) openSet(set RowSet, defined []*schema.Table) (*Compared, erro
 
 // unequal reads the rows of the sets, and returns those that need a decision.
 func (v *Verifier) unequal(ctx context.Context, sets []RowSet, mostlyEqual bool) (suspects []*Suspect, err error) {
+	if mostlyEqual {
+		sets, err = v.doubtfulOf(ctx, sets)
+		if err != nil {
+			return nil, err
+		}
+	}
 	for i, set := range sets {
 		named, err := v.tables[i].named(set)
 		if err != nil {
 			return nil, err
 		}
 		suspects = append(suspects, named...)
-	}
-	if mostlyEqual {
-		suspects, err = v.doubtful(ctx, suspects)
-		if err != nil {
-			return nil, err
-		}
 	}
 	if err := v.Read(ctx, suspects); err != nil {
 		return nil, err
@@ -349,15 +349,16 @@ func Decide(versions []RowVersion, deleted []Deletion) (winner string, losers []
 
 // named returns a Suspect for each row of a set. Keys that are different spellings of the same value yield only one.
 func (t *Compared) named(set RowSet) ([]*Suspect, error) {
+	if err := t.checkKeys(set); err != nil {
+		return nil, err
+	}
 	var all []*Suspect
 	named := map[string]bool{}
 	for i, k := range set.Keys {
-		if len(k) != len(t.On[0].Key) {
-			return nil, fmt.Errorf("the primary key or replica identity of %s seems to have been changed after one of its rows was written: the row's key has %d values, but the table's key now has %d columns; compare the whole table with healer verify", t.Name, len(k), len(t.On[0].Key))
-		}
 		if id := schema.Spelling(t.On[0].Key, k).ID(); t.Whole || !named[id] {
 			s := &Suspect{Table: t, Key: k, Touch: &keyset.Row{}}
-			if i >= len(set.Wrote) || set.Wrote[i].Crossed {
+			s.crossed = i < len(set.Wrote) && set.Wrote[i].Crossed
+			if set.mayBeCrossed(i) {
 				s.doubt()
 			}
 			named[id], all = true, append(all, s)
@@ -365,6 +366,18 @@ func (t *Compared) named(set RowSet) ([]*Suspect, error) {
 	}
 	return all, nil
 }
+
+func (t *Compared) checkKeys(set RowSet) error {
+	for _, k := range set.Keys {
+		if len(k) != len(t.On[0].Key) {
+			return fmt.Errorf("the primary key or replica identity of %s seems to have been changed after one of its rows was written: the row's key has %d values, but the table's key now has %d columns; compare the whole table with healer verify", t.Name, len(k), len(t.On[0].Key))
+		}
+	}
+	return nil
+}
+
+// mayBeCrossed reports whether row i is crossed, or nothing is known about its writes.
+func (s RowSet) mayBeCrossed(i int) bool { return i >= len(s.Wrote) || s.Wrote[i].Crossed }
 
 // divergence describes a suspect after its comparison.
 func (s *Suspect) divergence() Divergence {

@@ -20,17 +20,11 @@ func WithHashes(p Policy) Policy {
 // transfer than one version for each row.
 func (v *Verifier) doubtful(ctx context.Context, all []*Suspect) (out []*Suspect, err error) {
 	parts := v.parts(all)
-	for _, p := range parts {
-		p.sums = make([]string, len(p.table.On))
-		if v.Policy.hashes {
-			p.hash = p.table.hashOfRow()
-		}
-	}
-	if err := read(ctx, parts, reading.sum); err != nil {
+	if err := v.readSums(ctx, parts); err != nil {
 		return nil, err
 	}
 	for _, p := range parts {
-		differs := slices.ContainsFunc(p.sums, func(sum string) bool { return sum != p.sums[0] })
+		differs := p.differs()
 		for _, s := range p.rows {
 			if differs || s.doubts > 0 {
 				out = append(out, s)
@@ -38,6 +32,51 @@ func (v *Verifier) doubtful(ctx context.Context, all []*Suspect) (out []*Suspect
 		}
 	}
 	return out, nil
+}
+
+// doubtfulOf is like doubtful for the rows of sets, one for each of v.tables. It spares the equal rows their Suspects,
+// which would be most of what the continuous comparison allocates.
+func (v *Verifier) doubtfulOf(ctx context.Context, sets []RowSet) ([]RowSet, error) {
+	parts := make([][]*part, len(sets))
+	for i, set := range sets {
+		if err := v.tables[i].checkKeys(set); err != nil {
+			return nil, err
+		}
+		for keys := range slices.Chunk(set.Keys, v.Policy.Batch) {
+			parts[i] = append(parts[i], &part{table: v.tables[i], keys: keys})
+		}
+	}
+	if err := v.readSums(ctx, slices.Concat(parts...)); err != nil {
+		return nil, err
+	}
+	out := make([]RowSet, len(sets))
+	for i, set := range sets {
+		for j, key := range set.Keys {
+			doubted := v.tables[i].byColumn && set.mayBeCrossed(j)
+			if !doubted && !parts[i][j/v.Policy.Batch].differs() {
+				continue
+			}
+			out[i].Keys = append(out[i].Keys, key)
+			if j < len(set.Wrote) {
+				out[i].Wrote = append(out[i].Wrote, set.Wrote[j])
+			}
+		}
+	}
+	return out, nil
+}
+
+func (v *Verifier) readSums(ctx context.Context, parts []*part) error {
+	for _, p := range parts {
+		p.sums = make([]string, len(p.table.On))
+		if v.Policy.hashes {
+			p.hash = p.table.hashOfRow()
+		}
+	}
+	return read(ctx, parts, reading.sum)
+}
+
+func (p *part) differs() bool {
+	return slices.ContainsFunc(p.sums, func(sum string) bool { return sum != p.sums[0] })
 }
 
 // hashOfRow returns the SQL for a hash of the row t, or "" if equal hashes would not prove equal rows. If the servers merely

@@ -285,6 +285,11 @@ type Suspect struct {
 	// doubts is for how many more rounds of comparison the row is examined even if it is equal, unless its digest is mergedAs.
 	doubts   int
 	mergedAs string
+	// crossed is the same as Wrote.Crossed.
+	crossed bool
+	// busyRounds is in how many rounds in a row the row has changed, and turnover what they have shown; see busy.go.
+	busyRounds int
+	turnover   *turnover
 }
 
 // Join prepares the peers' sessions, and returns a Verifier for them. The caller must call Release.
