@@ -268,6 +268,10 @@ bench-detect: build postgres ## Time the detection of failures, beside plain mem
 bench-idle: build postgres ## Measure what Healer costs a cluster in which nothing happens: ARGS="-nodes 3 -for 20s" for a quick look
 	go run ./internal/lab/bench/idle $(ARGS)
 
+.PHONY: bench-writers
+bench-writers: build postgres ## Measure clients on all nodes, without agents and with them: ARGS="-seconds 2 -rows 10000" for a quick look
+	go run ./internal/lab/bench/writers $(ARGS)
+
 .PHONY: bench-ddl
 bench-ddl: build postgres ## Time recorded schema changes, and what the event triggers cost temporary tables: ARGS="-tables 10 -runs 1" for a quick look
 	go run ./internal/lab/bench/ddl $(ARGS)

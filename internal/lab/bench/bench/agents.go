@@ -2,14 +2,19 @@ package bench
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"healer/internal/lab/localcluster"
+	"healer/internal/lab/localpg"
 )
 
 const (
+	// InitSettings are those that healer init writes.
+	InitSettings = "profile: hands_off\nddl_triggers: true\n"
 	// settleLimit bounds the wait for agents.
 	settleLimit = 5 * time.Minute
 	// timerSlack is that of the packaged service.
@@ -30,4 +35,16 @@ func StartAgents(ctx context.Context, c *localcluster.Cluster) error {
 // Await waits until each agent reports what is wanted.
 func Await(ctx context.Context, c *localcluster.Cluster, wanted localcluster.Condition) error {
 	return localcluster.AwaitWithin(ctx, settleLimit, func(ctx context.Context) error { return c.Reports(ctx, wanted) })
+}
+
+// AwaitRecording waits until the agents have switched the triggers on.
+func AwaitRecording(ctx context.Context, mesh *localpg.Mesh) error {
+	return localcluster.AwaitWithin(ctx, settleLimit, func(ctx context.Context) error {
+		for _, s := range mesh.Nodes() {
+			if active, err := localpg.Value[bool](ctx, s, "select healer_ddl.active()"); !active {
+				return errors.Join(fmt.Errorf("%s records no schema changes", s.Name()), err)
+			}
+		}
+		return nil
+	})
 }

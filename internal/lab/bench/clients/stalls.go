@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/lab/bench/bench"
 	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
@@ -38,7 +36,7 @@ func measureStalls(ctx context.Context, o options, out io.Writer) (all []figures
 	if err != nil {
 		return nil, err
 	}
-	for _, system := range []string{figures.Physical, figures.HealerPrimary} {
+	for _, system := range []string{figures.Physical, figures.HealerPrimary, figures.HealerQuorum} {
 		runs, err := runStalls(ctx, figures.Stalls{System: system}, o, library)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", system, err)
@@ -55,8 +53,11 @@ func runStalls(ctx context.Context, s figures.Stalls, o options, library string)
 		Conf: map[string]string{"wal_writer_delay": "200ms", "shared_buffers": "512MB", "max_wal_size": "8GB", "checkpoint_timeout": "1h", "autovacuum": "off", "wal_sender_timeout": "60s"},
 	}
 	start := startQuorum(primaryKeys)
-	if s.System == figures.Physical {
+	switch s.System {
+	case figures.Physical:
 		start = startPhysical
+	case figures.HealerQuorum:
+		start = startQuorum(bench.InitSettings + quorumKey)
 	}
 	primary, stop, err := start(ctx, o, servers)
 	if err != nil {
@@ -84,17 +85,11 @@ func stallsOnce(ctx context.Context, s *figures.Stalls, primary *localpg.Server)
 	)
 }
 
-func pgbench(ctx context.Context, primary *localpg.Server, clients int, rate *float64) error {
-	bin, err := localpg.Value[string](ctx, primary, "select setting from pg_config where name = 'BINDIR'")
-	if err := errors.Join(err, awaitConfirmers(ctx, primary)); err != nil {
+func pgbench(ctx context.Context, primary *localpg.Server, clients int, rate *float64) (err error) {
+	if err := awaitConfirmers(ctx, primary); err != nil {
 		return err
 	}
-	said, err := exec.CommandContext(ctx, filepath.Join(bin, "pgbench"), "-n", "-M", "prepared", "-T", "10", "-c", strconv.Itoa(clients), primary.DSN()).CombinedOutput()
-	tps := regexp.MustCompile(`(?m)^tps = ([\d.]+)`).FindSubmatch(said)
-	if err != nil || tps == nil {
-		return errors.Join(err, fmt.Errorf("pgbench: %s", said))
-	}
-	*rate, err = strconv.ParseFloat(string(tps[1]), 64)
+	*rate, err = bench.Pgbench(ctx, primary, "", "-T", "10", "-c", strconv.Itoa(clients))
 	return errors.Join(err, awaitConfirmers(ctx, primary))
 }
 

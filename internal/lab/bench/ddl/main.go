@@ -15,7 +15,6 @@ import (
 	"healer/internal/lab/bench/bench"
 	"healer/internal/lab/bench/figures"
 	"healer/internal/lab/localcluster"
-	"healer/internal/lab/localpg"
 )
 
 const (
@@ -75,13 +74,13 @@ func measure(ctx context.Context, r *figures.DDL, o options, tables int) (err er
 	servers := bench.WithTables(nodes, o.major, tables)
 	servers.Load = append(servers.Load, beatsSQL)
 	c, err := localcluster.Start(ctx, servers, localcluster.Options{
-		Program: o.program, Settings: "profile: hands_off\nddl_triggers: true\n", Enter: bench.AsService,
+		Program: o.program, Settings: bench.InitSettings, Enter: bench.AsService,
 	})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	if err := errors.Join(bench.StartAgents(ctx, c), awaitRecording(ctx, c.Mesh)); err != nil {
+	if err := errors.Join(bench.StartAgents(ctx, c), bench.AwaitRecording(ctx, c.Mesh)); err != nil {
 		return err
 	}
 	changes, err := timeChanges(ctx, c.Mesh, tables, o.runs)
@@ -94,18 +93,6 @@ func measure(ctx context.Context, r *figures.DDL, o options, tables int) (err er
 	}
 	r.Temporary, err = timeTemporary(ctx, c.Mesh.Nodes()[0])
 	return err
-}
-
-// awaitRecording waits until the agents have switched the triggers on.
-func awaitRecording(ctx context.Context, mesh *localpg.Mesh) error {
-	return localcluster.AwaitWithin(ctx, limit, func(ctx context.Context) error {
-		for _, s := range mesh.Nodes() {
-			if active, err := localpg.Value[bool](ctx, s, "select healer_ddl.active()"); !active {
-				return errors.Join(fmt.Errorf("%s records no schema changes", s.Name()), err)
-			}
-		}
-		return nil
-	})
 }
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

@@ -94,12 +94,20 @@ func (c Clients) StallsTable() string {
 		return ""
 	}
 	var b strings.Builder
-	b.WriteString("| | physical standbys | Healer | ratio |\n|---|---:|---:|---:|\n")
+	b.WriteString("| | physical standbys | `writers: primary` | ratio | `writers: all` | ratio to `primary` |\n")
+	b.WriteString("|---|---:|---:|---:|---:|---:|\n")
 	row := func(title string, decimals int, of func(Stalls) float64) {
 		with := func(system string) float64 {
 			return median(slices.DeleteFunc(slices.Clone(c.Stalls), func(s Stalls) bool { return s.System != system }), of)
 		}
-		fmt.Fprintf(&b, "| %s | %.*f | %.*f | %.2f |\n", title, decimals, with(Physical), decimals, with(HealerPrimary), with(HealerPrimary)/with(Physical))
+		cells := func(system, base string) string {
+			if with(system) == 0 {
+				return "not measured |"
+			}
+			return fmt.Sprintf("%.*f | %.2f", decimals, with(system), with(system)/with(base))
+		}
+		fmt.Fprintf(&b, "| %s | %.*f | %s | %s |\n",
+			title, decimals, with(Physical), cells(HealerPrimary, Physical), cells(HealerQuorum, HealerPrimary))
 	}
 	row("pgbench with one client, transactions a second", 0, func(s Stalls) float64 { return s.One })
 	row("pgbench with 16 clients", 0, func(s Stalls) float64 { return s.Many })

@@ -97,6 +97,7 @@ func source(mark string) (string, writer) {
 		"load":      {"verify.json", marked(mark, Verify.LoadTable)},
 		"verify":    {"verify-whole.json", marked(mark, Verify.WholeTable)},
 		"jobs":      {"verify-jobs.json", marked(mark, Verify.JobTable)},
+		"writers":   {"writers.json", marked(mark, Writers.Table)},
 		"idle":      {"idle.json", marked(mark, Idle.Table)},
 		"ddl":       {"ddl.json", marked(mark, DDL.ChangeTable)},
 		"temporary": {"ddl.json", marked(mark, DDL.TemporaryTable)},
