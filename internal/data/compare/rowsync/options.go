@@ -100,6 +100,8 @@ type Options struct {
 	Found func(bykey.RowSet, bykey.Divergence)
 	// Barrier returns when every node has applied what the others had committed.
 	Barrier bykey.Barrier
+	// Replicated says in which tables a row that keeps changing can count as equal. By default, Run asks the nodes.
+	Replicated bykey.Replicated
 	// Guard is called before rows are repaired; its error ends the comparison. Nil allows all
 	// repairs.
 	Guard func(ctx context.Context) error

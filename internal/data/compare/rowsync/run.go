@@ -62,6 +62,9 @@ func Run(ctx context.Context, g *mesh.Group, scope Scope, m Mode) (Outcome, erro
 	if m.Barrier == nil {
 		m.Barrier = g.Barrier
 	}
+	if m.Replicated == nil {
+		m.Replicated = replicatedIn(ctx, g)
+	}
 	m.Barrier = untilVisible(g, m)
 	m.Repairing = unlessFenced(g, unlessCopying(g, m.Repairing))
 	return scope.compare(ctx, g, m)

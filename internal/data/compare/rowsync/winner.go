@@ -47,5 +47,5 @@ func (o Options) policy() (p bykey.Policy) {
 		p = o.Winner.Policy()
 	}
 	p.Rounds, p.ReportOnly, p.Replaced, p.Repairing = o.Rounds, !o.Repair, o.Replaced, o.Repairing
-	return p
+	return bykey.WithReplicated(p, o.Replicated)
 }

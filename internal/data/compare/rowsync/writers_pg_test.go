@@ -52,6 +52,7 @@ func (w writers) deliver(ctx context.Context) error {
 func (w writers) repair(barrier func(context.Context) error) Report {
 	w.Helper()
 	o := Options{Repair: true, Winner: ByEvidence{Strict: true}, Rounds: 4, Barrier: barrier}
+	o.Replicated = func(topology.TableName, []string) (bool, error) { return true, nil }
 	r, err := Scan(w.Context(), w.nodes, []Spec{table("t")}, o)
 	w.Must(err)
 	return r
@@ -89,13 +90,17 @@ func TestRowsThatAlwaysChangeHandsAreCompared(t *testing.T) {
 // Rows that each node writes for itself are replaced all the time too, but not by replication.
 func TestBusyRowsThatAreNotReplicatedAreNotEqual(t *testing.T) {
 	t.Parallel()
-	p := newPair(t)
+	p := &linked{pair: newPair(t)} // its subscriptions are disabled
 	p.both(`create table t (id int primary key, v float); insert into t values (1, random())`)
 	write := func(context.Context) error {
 		p.both(`update t set v = random()`)
 		return nil
 	}
-	wantBrief(t, p.compare(Options{Barrier: write}, table("t")), "public.t [1] n1:1 n2:1 unsettled")
+	found, err := p.run(All(), Options{Barrier: write})
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantBrief(t, found.Report, "public.t [1] n1:1 n2:1 unsettled")
 }
 
 // keepRecent starts the nodes' recent WAL here, and counts how often their whole histories are asked for.

@@ -112,7 +112,8 @@ func (h held) compare(ctx context.Context, specs specs, sets []bykey.RowSet, bar
 	scope := rowsync.Rows(func(t topology.TableName) []string { return specs[t].Nodes }, sets...)
 	_, err := rowsync.Run(ctx, h.group, scope, rowsync.Mode{Permit: h.permit, LockTimeout: lockLimit, Options: rowsync.Options{
 		Repair: repair, Winner: rowsync.ByEvidence{Strict: true}, Rounds: rounds, Barrier: barrier, Repairing: h.repairing,
-		Found: func(set bykey.RowSet, row bykey.Divergence) { byTable[set.Table] = append(byTable[set.Table], row) },
+		Replicated: func(t topology.TableName, _ []string) (bool, error) { return leftOut(specs[t], true) == "", nil },
+		Found:      func(set bykey.RowSet, row bykey.Divergence) { byTable[set.Table] = append(byTable[set.Table], row) },
 	}})
 	found := make([][]bykey.Divergence, len(sets))
 	for i, set := range sets {

@@ -2,12 +2,12 @@ package bykey
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"strings"
 
 	"healer/internal/data/server/db"
 	"healer/internal/data/server/schema"
+	"healer/topology"
 )
 
 // A row that is written more often than a change takes to arrive is never seen equal, and never stays the same for a
@@ -18,17 +18,18 @@ import (
 // stays in the comparison until it is repaired.
 const busyAfter = 2
 
-// turnover is what the readings of a busy row have shown so far.
-type turnover struct {
-	// old has, for each replica and column, the digest of a value that has not been seen replaced or equal yet.
-	old [][]string
-	// authors has, for each replica, the origins of the versions that were read.
-	authors []map[string]bool
+// Replicated reports whether each of the nodes receives the others' changes to a table.
+type Replicated func(table topology.TableName, nodes []string) (bool, error)
+
+// WithReplicated returns a policy under which busy rows of the replicated tables can count as equal.
+func WithReplicated(p Policy, replicated Replicated) Policy {
+	p.replicated = replicated
+	return p
 }
 
 // closeReplaced counts busy rows as equal once they differ only by writes that are younger than the comparison.
 func (v *Verifier) closeReplaced(ctx context.Context, t *Compared, all []*Suspect) error {
-	if len(all) == 0 || t.Whole || t.fork != nil || t.On[0].reads != nil {
+	if v.Policy.replicated == nil || t.Whole || t.fork != nil {
 		return nil
 	}
 	var busy []*Suspect
@@ -36,6 +37,12 @@ func (v *Verifier) closeReplaced(ctx context.Context, t *Compared, all []*Suspec
 		if s.stillBusy() {
 			busy = append(busy, s)
 		}
+	}
+	if len(busy) == 0 {
+		return nil
+	}
+	if replicated, err := v.Policy.replicated(t.Name, t.Names); !replicated {
+		return err
 	}
 	for some := range slices.Chunk(busy, v.rowsAtOnce()) {
 		digests, err := v.columnDigests(ctx, some)
@@ -54,7 +61,7 @@ func (v *Verifier) closeReplaced(ctx context.Context, t *Compared, all []*Suspec
 // stillBusy counts a round of comparison, and reports whether the row is busy and no other decision about it is open.
 func (s *Suspect) stillBusy() bool {
 	if s.closed || s.barriers > 0 {
-		s.busyRounds, s.turnover = 0, nil
+		s.busyRounds, s.unreplaced = 0, nil
 		return false
 	}
 	s.busyRounds++
@@ -63,21 +70,18 @@ func (s *Suspect) stillBusy() bool {
 }
 
 // replaced adds a reading, with the digests by replica and column. It reports whether each column has been equal or has
-// changed on every replica, and writes of one node have reached them all.
+// changed on every replica.
 func (s *Suspect) replaced(now [][]string) bool {
 	if slices.ContainsFunc(now, func(row []string) bool { return row == nil }) {
 		return false
 	}
-	if s.turnover == nil {
-		s.turnover = &turnover{}
+	if s.unreplaced == nil {
 		for _, row := range now {
-			s.turnover.old = append(s.turnover.old, slices.Clone(row))
-			s.turnover.authors = append(s.turnover.authors, map[string]bool{})
+			s.unreplaced = append(s.unreplaced, slices.Clone(row))
 		}
 	}
 	done := true
-	for at, old := range s.turnover.old {
-		s.turnover.authors[at][s.Versions[at].Stamp.Author] = true
+	for at, old := range s.unreplaced {
 		for i, has := range now[at] {
 			differs := slices.ContainsFunc(now, func(row []string) bool { return row[i] != has })
 			if !differs || has != old[i] {
@@ -86,12 +90,7 @@ func (s *Suspect) replaced(now [][]string) bool {
 			done = done && old[i] == ""
 		}
 	}
-	return done && slices.ContainsFunc(slices.Collect(maps.Keys(s.turnover.authors[0])), s.turnover.reachedAll)
-}
-
-// reachedAll reports whether each replica has had a version from that node.
-func (t *turnover) reachedAll(author string) bool {
-	return author != "" && !slices.ContainsFunc(t.authors, func(seen map[string]bool) bool { return !seen[author] })
+	return done
 }
 
 // columnDigests reads rows of one table. Each has digests by replica and column, and none where it is missing.

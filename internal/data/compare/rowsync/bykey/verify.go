@@ -83,6 +83,8 @@ type Policy struct {
 	resolvesDuplicates, hashes bool
 	// deposal is set if Source wins by the rule for a deposed primary, not by an operator's choice; see AfterDeposal.
 	deposal bool
+	// replicated is set by WithReplicated.
+	replicated Replicated
 }
 
 // AfterDeposal returns the policy under which a deposed primary's rows lose against those of successor, a node that has the
@@ -287,9 +289,10 @@ type Suspect struct {
 	mergedAs string
 	// crossed is the same as Wrote.Crossed.
 	crossed bool
-	// busyRounds is in how many rounds in a row the row has changed, and turnover what they have shown; see busy.go.
+	// busyRounds is in how many consecutive rounds the row has changed. unreplaced has, by replica and column, the
+	// digests of the values that have been neither replaced nor equal since; see busy.go.
 	busyRounds int
-	turnover   *turnover
+	unreplaced [][]string
 }
 
 // Join prepares the peers' sessions, and returns a Verifier for them. The caller must call Release.
