@@ -160,6 +160,7 @@ func TestAConflictNeedsOnlyTheRecentWAL(t *testing.T) {
 
 // Another comparison has the repair origin on n2, and keeps it until it has got that on n1.
 func TestTwoRepairsDoNotWaitForEachOther(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	w := newWriters(t)
 	w.conflict()
