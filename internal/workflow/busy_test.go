@@ -13,6 +13,7 @@ import (
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/workflow/linkheal"
+	"healer/internal/workflow/wait"
 	"healer/internal/workflow/workflowtest"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -114,6 +115,40 @@ func TestAnOvertakingInsertIsNoConflict(t *testing.T) {
 		l.Must(late.Heal())
 		allAnswer(ctx, l, `select string_agg(id || mail, ' ' order by id) from users`, c.want)
 	}
+}
+
+// A plan removes outdated rows that stop the links which it waits for, but not one whose DELETE is on its way.
+func TestAWaitRemovesNoRowAheadOfItsDeletion(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	l := workflowtest.With(ctx, t, localpg.Options{Links: true})
+	awaitProviders(ctx, l)
+	l.Exec("n1", `insert into t values (1, 'n1')`)
+	l.Must(l.Mesh.WaitCaughtUp(ctx))
+	_, waiter := l.Parts(ctx, l.Engine)
+	l.Mesh.Link("n1", "n3").Stall(localpg.Down)
+	l.Exec("n1", `delete from t`)
+	l.Arrives(ctx, "n1", "n2")
+	l.Exec("n2", `insert into t values (1, 'n2')`)
+	awaitFailureOnN3(l)
+
+	nodes := l.Mesh.Names()
+	waiter.Begin(wait.Options{Nodes: nodes, Unblock: waiter.AllWrites(nodes, nil)}).Poll(ctx, nil)
+	l.Have(ctx, t, "n3", "1n1")
+	l.Must(l.Mesh.Link("n1", "n3").Heal())
+	l.Must(l.Mesh.WaitCaughtUp(ctx))
+	allHave(ctx, l, "1n2")
+}
+
+func awaitFailureOnN3(l workflowtest.Lab) {
+	pgtest.Eventually(l.T, time.Minute, "n3 has met the duplicate", func() error {
+		if pgtest.Value[int](l.Lab, "n3", `select sum(apply_error_count)::int from pg_stat_subscription_stats`) == 0 {
+			return errors.New("not yet")
+		}
+		return nil
+	})
 }
 
 // A backlog has a few duplicates among many rows, each of which a third node changes right after it is inserted.

@@ -161,12 +161,7 @@ func TestAdjacentCommitsKeepTheirOwnTimes(t *testing.T) {
 		l.Exec("n3", `update t set v = 'between' where id = 3`)
 		l.Must(second.Commit(ctx))
 	})
-	pgtest.Eventually(t, time.Minute, "n3 has met the duplicate", func() error {
-		if pgtest.Value[int](l.Lab, "n3", `select sum(apply_error_count)::int from pg_stat_subscription_stats`) == 0 {
-			return errors.New("not yet")
-		}
-		return nil
-	})
+	awaitFailureOnN3(l)
 	for _, c := range executor.Conflicts(healLinks(ctx, l, "").Steps).Rows {
 		if c.Node == "n3" && c.Key["id"] == "3" && c.Action == topology.ActionKept {
 			t.Errorf("n3 has kept its write of %v against a later one, which was taken for one of %v", c.Local.At, c.Remote.At)

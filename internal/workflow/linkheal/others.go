@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"healer/internal/data/server/wal"
+	"healer/internal/data/unique/duplicate"
 	"healer/internal/data/unique/unblock"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -79,16 +80,38 @@ type otherLink struct {
 	sub      topology.Subscription
 }
 
-// otherLinks returns the links that can be expected to bring a node the changes of other providers during the attempt.
-func (s *attempt) otherLinks(n topology.NodeState, provider string) (out []otherLink) {
+// otherLinks returns the links that can be expected to bring a node the changes of other providers.
+func (r *Resolver) otherLinks(n topology.NodeState, provider string, o Options) (out []duplicate.OtherLink) {
 	for _, sub := range n.Subscriptions {
-		live := sub.Provider != provider && slices.Contains(s.options.Nodes, sub.Provider)
-		healed := sub.Halted || sub.TakenOver() && s.options.adopts(sub.Takeover.Cause)
-		if live && (sub.Enabled || healed) {
-			out = append(out, otherLink{s.resolver, n.Name, sub})
+		live := sub.Provider != provider && slices.Contains(o.Nodes, sub.Provider)
+		adopted := sub.TakenOver() && o.adopts(sub.Takeover.Cause)
+		moves := sub.Enabled || sub.Halted || adopted
+		if live && moves {
+			out = append(out, otherLink{r, n.Name, sub})
 		}
 	}
 	return out
+}
+
+// Overtakes reports whether a subscription has stopped at a row that an earlier change, which is still on its way from
+// one of the live nodes, may remove.
+func (r *Resolver) Overtakes(ctx context.Context, node, subscription string, live []string) bool {
+	now, err := r.nodes.Now(ctx)
+	if err != nil {
+		return false
+	}
+	n, _ := now.Observed(node)
+	at := slices.IndexFunc(n.Subscriptions, func(sub topology.Subscription) bool { return sub.Name == subscription })
+	if at < 0 {
+		return false
+	}
+	sub := n.Subscriptions[at]
+	others := r.otherLinks(n, sub.Provider, Options{Nodes: live})
+	if len(others) == 0 || !slices.Contains(live, sub.Provider) {
+		return false
+	}
+	d, _ := r.duplicate(ctx, now.Observation(), node, sub)
+	return d != nil && duplicate.Overtakes(ctx, *d, others)
 }
 
 func (l otherLink) Next(ctx context.Context) (*wal.Stream, error) {

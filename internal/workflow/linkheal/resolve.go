@@ -157,9 +157,7 @@ func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription s
 		return postgres.Wrap(n.Name, err)
 	}
 	l.backlog = s.duplicates.Backlog(pair.From, pair.To, l.mark.From)
-	for _, other := range s.otherLinks(n, pair.From) {
-		duplicate.WaitFor(l.backlog, other)
-	}
+	duplicate.WaitFor(l.backlog, s.resolver.otherLinks(n, pair.From, s.options))
 	s.links = append(s.links, l)
 	if !s.options.Migrated {
 		return nil

@@ -47,6 +47,13 @@ func (r *Waiter) AllWrites(nodes []string, removing func(context.Context, bykey.
 // slot.
 func (f *Wait) remove(ctx context.Context, nodes []string, workers []worker, touched []*keyset.Touched) (map[string]int, error) {
 	at := map[string]int{}
+	// If a row were removed ahead of its DELETE, that would hit the next row with its key.
+	workers = slices.DeleteFunc(slices.Clone(workers), func(w worker) bool {
+		return f.r.duplicates.Overtakes(ctx, w.node, w.subscription, nodes)
+	})
+	if len(workers) == 0 {
+		return at, nil
+	}
 	var failing []string
 	for _, w := range workers {
 		failing = append(failing, w.node)

@@ -30,6 +30,9 @@ type Duplicate struct {
 	// change is the position of the change in the stream.
 	change int
 	rows   rowNames
+	// at is the commit timestamp of the transaction.
+	at int64
+	b  *wal.Binding
 }
 
 // rowNames holds, in encoded form, the key columns and the keys of both rows. unique lists the columns of the unique index.

@@ -28,8 +28,18 @@ type OtherLink interface {
 	Await(ctx context.Context, commit topology.LSN) (topology.LSN, error)
 }
 
-// WaitFor lets a backlog wait for the changes that it has overtaken on another link.
-func WaitFor(l *Backlog, other OtherLink) { l.others = append(l.others, other) }
+// WaitFor lets a backlog wait for the changes that it has overtaken on other links.
+func WaitFor(l *Backlog, others []OtherLink) { l.others = others }
+
+// Overtakes reports whether one of the links has yet to bring an earlier change that may remove what Find has found.
+func Overtakes(ctx context.Context, d Duplicate, others []OtherLink) bool {
+	o := NewOrder(&Backlog{others: others})
+	if o == nil || d.b.Whole {
+		return false
+	}
+	o.Read(ctx, d.b)
+	return o.Overtaken(d.b, d.rows.other(), d.at, d.rows.incoming != d.rows.present) != nil
+}
 
 // order implements apply.Order. It waits for single transactions, not for a link to catch up, because that link's later
 // changes may be waiting for this backlog. Each was committed before the change that waits, so waits form no cycle.

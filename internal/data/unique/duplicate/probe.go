@@ -128,7 +128,10 @@ func (p *probe) add(c *wal.Change, change int) {
 		return
 	}
 	key, _ := p.b.KeyOf(c.New)
-	p.collect(Duplicate{Table: p.b.Rel.Table, LSN: c.Tx.CommitLSN, change: change, rows: rowNames{incoming: key.Encode()}}, c.New)
+	p.collect(Duplicate{
+		Table: p.b.Rel.Table, LSN: c.Tx.CommitLSN,
+		change: change, rows: rowNames{incoming: key.Encode()}, at: c.Tx.Time, b: p.b,
+	}, c.New)
 }
 
 func (p *probe) collect(as Duplicate, row wal.Tuple) {
