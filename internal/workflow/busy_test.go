@@ -246,3 +246,22 @@ func TestARelayComparesWhileAWorkerWaitsForIt(t *testing.T) {
 	l.round(false, "")
 	l.Have(l.ctx, t, "n3", "1n2")
 }
+
+func TestALatePlanLeavesAHealedLinkAlone(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	ctx, l := knownLab(t)
+	l.Silently("n3", `insert into t values (1, 'n3')`)
+	l.Exec("n2", `insert into t values (1, 'n2')`)
+	awaitFailureOnN3(l)
+	job := linkJob(ctx, l, "")
+	succeeds(ctx, l, envOf(l), job, executor.Healed)
+	allHave(ctx, l, "1n2")
+
+	const versions = `select string_agg(xmin::text, ' ' order by oid) from pg_subscription`
+	was := pgtest.Value[string](l.Lab, "n3", versions)
+	succeeds(ctx, l, envOf(l), job, executor.Healed)
+	if pgtest.Value[string](l.Lab, "n3", versions) != was {
+		t.Error("the subscription was disabled again")
+	}
+}

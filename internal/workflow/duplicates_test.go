@@ -190,6 +190,11 @@ func answer(ctx context.Context, l workflowtest.Lab, asked Outcome) {
 // healLinks is healer link heal, with --keep unless that is empty.
 func healLinks(ctx context.Context, l workflowtest.Lab, keep string) Outcome {
 	l.Helper()
+	return succeeds(ctx, l, envOf(l), linkJob(ctx, l, keep), executor.Healed)
+}
+
+func linkJob(ctx context.Context, l workflowtest.Lab, keep string) Job {
+	l.Helper()
 	obs, flows, err := flow.Survey(ctx, flow.Options{Mesh: l.Engine, Blocker: linkheal.NewFinder(l.Engine, l.Servers, slog.New(slog.DiscardHandler)).Duplicate})
 	l.Must(err)
 	triggers := planner.LinkTriggers(flows.Stopped(), obs, nil)
@@ -197,7 +202,7 @@ func healLinks(ctx context.Context, l workflowtest.Lab, keep string) Outcome {
 		l.Fatalf("%d plans for the links %+v", len(triggers), flows)
 	}
 	triggers[0].Asked.Keep = keep
-	return succeeds(ctx, l, envOf(l), planned(ctx, l, triggers[0]), executor.Healed)
+	return planned(ctx, l, triggers[0])
 }
 
 func keptN2(ctx context.Context, l workflowtest.Lab) {

@@ -54,6 +54,9 @@ type Options struct {
 	Migrated bool
 	// Dropping lists the tables and columns that the provider still has but is about to drop; see replay.Gap.
 	Dropping []replay.Dropping
+
+	// diagnosed has the links as a plan found them.
+	diagnosed topology.Flows
 }
 
 // cause is what the links are taken over for.
@@ -127,7 +130,7 @@ func (r Run) resolve(ctx context.Context, p planner.Plan, _ planner.Step) (execu
 func (r Run) options(p planner.Plan) Options {
 	// After an error of the apply workers, another link may fail at the same transaction, and commits may be waiting for these.
 	failed := len(p.Links) > 0 && p.Links[0].Cause.Kind == topology.CauseApplyError
-	return Options{Nodes: p.Survivors, Keep: r.Keep, Tables: r.Tables, CompareLater: failed}
+	return Options{Nodes: p.Survivors, Keep: r.Keep, Tables: r.Tables, CompareLater: failed, diagnosed: p.Links}
 }
 
 func stoppedOf(p planner.Plan) []Stopped {

@@ -89,13 +89,16 @@ func (r *Resolver) Resolve(ctx context.Context, links []Stopped, o Options) (exe
 func (s *attempt) heal(ctx context.Context, links []Stopped) error {
 	var refused error
 	for _, f := range links {
+		if s.healedSince(ctx, f.Pair) {
+			continue
+		}
 		err := s.takeOver(ctx, f.Pair, f.Subscription)
 		if transient(ctx, err) {
 			return err
 		}
 		refused = cmp.Or(refused, err)
 	}
-	if len(links) > 0 && len(s.links) == 0 {
+	if refused != nil && len(s.links) == 0 {
 		return refused
 	}
 	if err := s.confirm(ctx); err != nil {
@@ -112,6 +115,21 @@ func (s *attempt) heal(ctx context.Context, links []Stopped) error {
 			"rows with the same unique value are not merged yet, because clients keep writing to them or to the rows that reference them; try again when they are idle, as agents do by themselves"))
 	}
 	return cmp.Or(s.marked.refused, s.unresolved)
+}
+
+// healedSince reports whether a link has got past the duplicate for which the plan was made, as it has if the plan was
+// made during another attempt. Should it stop again, exchange takes it over.
+func (s *attempt) healedSince(ctx context.Context, p engine.Pair) bool {
+	f, _ := s.options.diagnosed.Of(p.From, p.To)
+	if f.Cause.Kind != topology.CauseDuplicateKey || s.options.CompareLater {
+		return false
+	}
+	n, err := s.Observe(ctx, p.To) // the attempt's observation is older than its lock
+	if err != nil {
+		return false
+	}
+	sub, _ := n.From(p.From)
+	return sub.Enabled && !sub.TakenOver() && f.Cause.LSN < sub.Progress
 }
 
 // transient reports whether another attempt can continue after err.
