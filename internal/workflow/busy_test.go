@@ -233,20 +233,6 @@ func TestLinksThatWaitForEachOtherAreHealedUnderLoad(t *testing.T) {
 	allHave(ctx, l, "1n2 2n2 3n1")
 }
 
-func TestARelayComparesWhileAWorkerWaitsForIt(t *testing.T) {
-	pgtest.Exhaustive(t)
-	t.Parallel()
-	l := newRelayLab(t)
-	l.Mesh.Link("n1", "n3").Refuse()
-	l.Exec("n1", `insert into t values (1, 'n1')`)
-	l.Arrives(l.ctx, "n1", "n2")
-	l.Exec("n2", `update t set v = 'n2'`)
-	l.Arrives(l.ctx, "n2", "n3") // which skips it
-	defer takeTurns(l.ctx, l.Lab)()
-	l.round(false, "")
-	l.Have(l.ctx, t, "n3", "1n2")
-}
-
 func TestALatePlanLeavesAHealedLinkAlone(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()

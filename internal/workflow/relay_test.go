@@ -32,7 +32,7 @@ var n1ToN3 = planner.Direction{Provider: "n1", Subscriber: "n3"}
 func newRelayLab(t *testing.T) *relayLab {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
-	l := &relayLab{Lab: workflowtest.With(ctx, t, localpg.Options{Links: true, Schema: []string{`create table log (n int)`, inTurn}}), ctx: ctx}
+	l := &relayLab{Lab: workflowtest.With(ctx, t, localpg.Options{Links: true, Schema: []string{`create table log (n int)`}}), ctx: ctx}
 	awaitProviders(ctx, l.Lab)
 	l.Must(errors.Join(l.Engine.CreateSeed(ctx, "n2", "n3"), l.Engine.Promote(ctx, "n2", "n3")))
 	return l

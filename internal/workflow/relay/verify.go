@@ -25,10 +25,8 @@ import (
 )
 
 const (
-	// relayWait limits each wait for the links that are not relayed, because it holds up the round.
+	// relayWait limits each wait for the links that are not relayed, because nothing is relayed meanwhile.
 	relayWait = 10 * time.Second
-	// carryEvery is the pause in relaying while a comparison waits for apply workers, which may be waiting for the relay.
-	carryEvery = 300 * time.Millisecond
 	// relayReadings is how often a round reads a row that differs: enough to confirm that, repair it, and look again.
 	relayReadings = 5
 )
@@ -46,13 +44,7 @@ func (m others) Settle(ctx context.Context) (topology.LSN, error) {
 	if applied && !l.awaits {
 		return 0, nil
 	}
-	pairs := l.round.pairs(func(*relayed) bool { return true })
-	if applied {
-		// It is enough that the source has what the subscriber may have skipped. The subscriber's apply workers may be
-		// waiting for transactions that are not relayed yet.
-		pairs = slices.DeleteFunc(pairs, func(p engine.Pair) bool { return p.To != l.Source && l.round.relaysTo(p.To) })
-	}
-	err := l.round.await(ctx, pairs)
+	err := l.round.await(ctx, func(*relayed) bool { return true })
 	if l.awaits {
 		l.caughtUp = applied && err == nil
 	}
@@ -68,21 +60,12 @@ func (others) Free(context.Context, *keyset.Touched) {}
 // Concede implements gap.Others.
 func (others) Concede(context.Context, unblock.Concession) (bool, error) { return false, nil }
 
-func (r *Round) relaysTo(node string) bool {
-	return slices.ContainsFunc(r.links, func(l *relayed) bool { return l.Target == node })
-}
-
-// pairs returns all links, except the round's links for which skip is true.
-func (r *Round) pairs(skip func(*relayed) bool) []engine.Pair {
-	return slices.DeleteFunc(step.Mutual(r.Observation().Names()), func(p engine.Pair) bool {
+// await waits for all links to catch up, except the round's links for which skip is true.
+func (r *Round) await(ctx context.Context, skip func(*relayed) bool) error {
+	err := r.awaitLinks(ctx, slices.DeleteFunc(step.Mutual(r.Observation().Names()), func(p engine.Pair) bool {
 		l := r.link(p.From, p.To)
 		return l != nil && skip(l)
-	})
-}
-
-// await waits for links to catch up.
-func (r *Round) await(ctx context.Context, pairs []engine.Pair) error {
-	err := r.awaitLinks(ctx, pairs)
+	}))
 	if err != nil && !linkheal.Undecided(err) {
 		return topology.Faultf(topology.Transient, executor.CodeDeadline, "cannot forward the changes of a broken subscription through a third node yet, because a working subscription lags (%v); agents try again by themselves", err)
 	}
@@ -98,26 +81,9 @@ func (r *Round) awaitLinks(ctx context.Context, pairs []engine.Pair) error {
 // barrier waits for the subscriptions, and then relays what they have delivered to the sources (the nodes through which links are
 // relayed). The next round compares the rows of those transactions.
 func (r *Round) barrier(ctx context.Context) error {
-	pairs := r.pairs(func(l *relayed) bool { return !l.connected })
-	caughtUp := make(chan error, 1)
-	go func() { caughtUp <- r.await(ctx, pairs) }()
-	for {
-		select {
-		case err := <-caughtUp:
-			if err != nil {
-				return err
-			}
-			return r.carryAll(ctx)
-		case <-time.After(carryEvery):
-			if err := r.carryAll(ctx); err != nil {
-				return cmp.Or(<-caughtUp, err) // not cancelled, because the wait may be resolving a duplicate
-			}
-		}
+	if err := r.await(ctx, func(l *relayed) bool { return !l.connected }); err != nil {
+		return err
 	}
-}
-
-// carryAll relays what the sources have received so far.
-func (r *Round) carryAll(ctx context.Context) error {
 	var g errgroup.Group
 	for _, l := range r.links {
 		if !l.connected {
