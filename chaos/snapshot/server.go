@@ -197,10 +197,13 @@ func (r Reader) marks(ctx context.Context, conn *pgx.Conn, into *history.Server)
 	database := conn.Config().Database
 	settings := []string{term.ReadOnlyMark(database), term.ClosedMark(database), term.QuorumMark(database)}
 	all, err := column(ctx, conn, `select roname::text from pg_replication_origin where starts_with(roname, 'healer:') order by 1`)
-	// A node may have one store, that of its present receiver.
-	if at := slices.IndexFunc(all, func(name string) bool { _, is := term.ParseStore(database, name); return is }); at >= 0 {
-		all = slices.Delete(all, at, at+1)
-	}
+	stored := map[string]bool{}
+	all = slices.DeleteFunc(all, func(name string) bool { // it may have the store of its present receiver for each writer
+		store, is := term.ParseStore(database, name)
+		first := is && !stored[store.Provider]
+		stored[store.Provider] = true
+		return first
+	})
 	for _, name := range all {
 		if node, _, ok := mark.ParseHistory(conn.Config().Database, name); ok && node == into.Node {
 			continue

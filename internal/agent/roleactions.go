@@ -131,7 +131,7 @@ func (r *roleDriver) onServer(ctx context.Context, a role.Action, res *role.Resu
 		err = r.endDeadlock(ctx, a.Nodes)
 	case role.SetFlushing:
 		err = parallel.Each(a.Links, func(_ int, l primary.Link) error {
-			return access.SetFlushing(ctx, r.servers[l.Node], l.Subscription.Name, l.Subscription.SynchronousCommit)
+			return access.SetFlushing(ctx, r.servers[l.Node], l.Subscription)
 		})
 		r.passes.soon()
 	case role.SaveCaughtUp:

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -27,7 +26,7 @@ func (r *roleDriver) Said(by string, elsewhere bool) { r.balancers.Said(by, else
 func (r *roleDriver) Check(by string, asPrimary bool, maxLag *uint64) string {
 	answer := *r.answer.Load()
 	if !asPrimary {
-		answer.NotWritable = cmp.Or(answer.NotWritable, answer.Lacks)
+		answer.NotWritable = answer.WhyNotWritable(r.observer().sight().Failed())
 	}
 	if answer.NotWritable == "" && maxLag != nil {
 		if lag, origin := primary.Lag(r.observer().view.observation(), r.node); lag > *maxLag {
@@ -47,7 +46,7 @@ func (r *roleDriver) Check(by string, asPrimary bool, maxLag *uint64) string {
 // status returns the state of the role for the API.
 func (r *roleDriver) status() *api.Primary {
 	answer, v := r.answer.Load(), r.member.View()
-	p := &api.Primary{Term: v.Served.Number, Candidates: v.Fit, NotWritable: cmp.Or(answer.NotWritable, answer.Lacks)}
+	p := &api.Primary{Term: v.Served.Number, Candidates: v.Fit, NotWritable: answer.WhyNotWritable(nil)}
 	if v.Stage == election.Serving {
 		p.Node = v.Node
 		return p

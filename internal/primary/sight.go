@@ -86,6 +86,16 @@ func (s Sight) Down() (nodes []string) {
 	return nodes
 }
 
+// Failed are the nodes that have been declared failed.
+func (s Sight) Failed() (nodes []string) {
+	for _, v := range s.Verdicts {
+		if v.Life == detector.LifeFailed {
+			nodes = append(nodes, v.Node)
+		}
+	}
+	return nodes
+}
+
 // Unanswered are the nodes whose servers do not answer this agent.
 func (s Sight) Unanswered() (nodes []string) {
 	for _, v := range s.Verdicts {

@@ -32,10 +32,8 @@ type agent struct {
 	running  []*action
 	// receivers are by their providers' indexes.
 	receivers []*store
-	// lost are the nodes of whose failure the answer knows.
-	lost    []string
-	ladder  ladder.Ladder
-	rebuild *rebuild
+	ladder    ladder.Ladder
+	rebuild   *rebuild
 	// silentFor counts, for each server, the ticks since it last answered.
 	silentFor []int
 	// news is set if an input of the role has changed.
@@ -149,7 +147,6 @@ func (w *world) runAgent(n *node) {
 func (w *world) stepRole(n *node, view election.View) {
 	in := &n.in
 	in.Now, in.View, in.Policy, in.World.Self, in.World.Orders = w.clock(), view, w.policy, n.name, w.orders
-	n.lost = in.World.Lost()
 	in.Balancers = role.Balancers{}
 	if !w.policy.OneWriter && !w.tenant {
 		in.Balancers = role.Balancers{Any: true, Follow: true, Misled: w.balanced == n, Elsewhere: w.balanced != n && w.balanced != nil}

@@ -1,6 +1,8 @@
 package role
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"healer/internal/primary/election"
@@ -88,6 +90,8 @@ type Answer struct {
 	// NotWritable is why /writable and /primary fail. Lacks is why only /writable does: the node may not show what clients
 	// have written on other nodes.
 	NotWritable, Lacks string
+	// Relies are the writers whose failure would make Lacks out of date.
+	Relies []string
 	// Serves is the election win (election.View.Win) for which all conditions to serve hold; 0 if there is none.
 	Serves uint64
 	// Why and Remedy explain that there is no primary. VacantSince is since when clients have had none, or else zero.
@@ -100,6 +104,17 @@ type Answer struct {
 	Left bool
 	// Wake is when Step must be called again, even if no input has changed.
 	Wake time.Time
+}
+
+// WhyNotWritable returns why /writable fails; empty if it succeeds. Clients may learn of a failure before the next Step,
+// so failed must be the nodes that have failed by this moment.
+func (a Answer) WhyNotWritable(failed []string) string {
+	for _, node := range failed {
+		if slices.Contains(a.Relies, node) {
+			return cmp.Or(a.NotWritable, node+" has just failed, and may have acknowledged commits that have not arrived")
+		}
+	}
+	return cmp.Or(a.NotWritable, a.Lacks)
 }
 
 // NotPrimary returns why /primary fails on the node; empty if it succeeds. The lease may have ended since the Step, so v must be

@@ -61,7 +61,7 @@ func (s *step) hasWritersTransactions(since time.Time) string {
 
 // refuseWhileLacking keeps clients from building on rows that a lost node's transactions have yet to change.
 func (s *step) refuseWhileLacking() {
-	if s.Policy.OneWriter || !s.own.Reachable {
+	if s.Policy.OneWriter {
 		return
 	}
 	v := &s.survival
@@ -96,6 +96,9 @@ func (s *step) whyUnproven() string {
 		v.standstill = standstill{}
 	}
 	v.lost = lost
+	if s.quorumRequired() {
+		s.answer.Relies = without(s.peers(), lost...)
+	}
 	s.readSince(v.began)
 	v.open = slices.DeleteFunc(v.open, func(peer string) bool { return !s.provesLoss(peer) })
 	if len(v.open) == 0 {
@@ -117,7 +120,7 @@ func (s *step) gone(peer string) bool {
 func (s *step) provesLoss(peer string) bool {
 	orders := s.World.Orders
 	_, reads := s.own.From(peer)
-	if s.Policy.OneWriter || !reads || s.World.Observation.Rebuilding(peer) {
+	if s.Policy.OneWriter || s.own.Reachable && !reads || s.World.Observation.Rebuilding(peer) {
 		return false
 	}
 	stored := slices.ContainsFunc(s.World.Observation.Nodes, func(n topology.NodeState) bool {

@@ -33,12 +33,14 @@ func (w *world) settleTenant(home *node) {
 	w.expect("the tenant writes", w.tenantWrites(5*second))
 }
 
-func (n *node) isWritable() bool { return n.awake() && n.answer.NotWritable+n.answer.Lacks == "" }
+func (n *node) isWritable() bool {
+	return n.awake() && n.answer.WhyNotWritable(n.in.World.Lost()) == ""
+}
 
 // moveTenant takes the first node that is writable although its agent knows of the failure.
 func (w *world) moveTenant() {
 	for _, n := range w.nodes {
-		if n.isWritable() && slices.Contains(n.lost, w.balanced.name) {
+		if n.isWritable() && slices.Contains(n.in.World.Lost(), w.balanced.name) {
 			w.trace(n, "GETS THE TENANT", "")
 			w.expect(n.name+" shows all that the tenant was told", !w.promised || n.head.includes(w.acknowledged))
 			w.balanced.session = false

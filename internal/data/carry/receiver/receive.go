@@ -93,14 +93,18 @@ WHERE (SELECT pg_catalog.count(*) FROM pg_catalog.pg_replication_slots) + %[3]d 
 
 // copySlot begins the store where the node has flushed all before. The copy is temporary, so a dead agent retains no WAL.
 func (r *reception) copySlot(ctx context.Context, conn *pgconn.PgConn) error {
-	got, err := conn.Exec(ctx, fmt.Sprintf(copySlotSQL, db.QuoteLiteral(term.ReceiverName(r.Node)), db.QuoteLiteral(r.sub.Slot), spareSlots)).ReadAll()
+	spare := spareSlots
+	if r.CatchUp != nil { // the receivers of several writers go on during a recovery, which reads a slot for each laggard
+		spare += len(r.Servers) - 2
+	}
+	got, err := conn.Exec(ctx, fmt.Sprintf(copySlotSQL, db.QuoteLiteral(term.ReceiverName(r.Node)), db.QuoteLiteral(r.sub.Slot), spare)).ReadAll()
 	if err != nil || len(got[2].Rows) > 0 {
 		return err
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "store_failed",
 		Err:  fmt.Errorf("the agent cannot stream the commits of %s to its own disk: %[1]s has too few free replication slots or walsenders", r.sub.Provider),
-		Hint: fmt.Sprintf("raise max_replication_slots and max_wal_senders by %d on each node, and restart the servers", len(r.Servers)+1),
+		Hint: fmt.Sprintf("raise max_replication_slots and max_wal_senders by %d on each node, and restart the servers", len(r.Servers)-1+spare),
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"healer/internal/primary/term"
 	"healer/postgres"
+	"healer/postgres/mark"
 	"healer/topology"
 )
 
@@ -105,9 +106,9 @@ func EndWaitingMigrations(ctx context.Context, s *postgres.Server) (pids []int, 
 	return pids, err
 }
 
-// SetFlushing sets a subscription's synchronous_commit.
-func SetFlushing(ctx context.Context, s *postgres.Server, subscription, value string) error {
-	return setOption(ctx, s, subscription, "synchronous_commit = "+postgres.Literal(value))
+// SetFlushing gives a subscription the synchronous_commit that it has in sub.
+func SetFlushing(ctx context.Context, s *postgres.Server, sub topology.Subscription) error {
+	return setOption(ctx, s, sub.Name, "synchronous_commit = "+postgres.Literal(sub.SynchronousCommit))
 }
 
 // StopStreaming has a subscription receive each transaction only after its commit.
@@ -115,8 +116,18 @@ func StopStreaming(ctx context.Context, s *postgres.Server, subscription string)
 	return setOption(ctx, s, subscription, "streaming = off")
 }
 
+// setOption takes the lock of a fence, because of two ALTER SUBSCRIPTION at once, one fails.
 func setOption(ctx context.Context, s *postgres.Server, subscription, option string) error {
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
+		const find = `SELECT s.oid FROM pg_subscription s JOIN pg_database d ON d.oid = subdbid
+			WHERE subname = $1::text AND datname = current_database()`
+		var id uint32
+		if err := tx.QueryRow(ctx, find, subscription).Scan(&id); err != nil {
+			return err
+		}
+		if _, err := postgres.LockMarks(ctx, tx, mark.FencesOf(s.Database(), id)); err != nil {
+			return err
+		}
 		return postgres.DDL(ctx, tx, "ALTER SUBSCRIPTION "+postgres.Ident(subscription)+" SET ("+option+")")
 	})
 }
