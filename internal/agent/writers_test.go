@@ -10,13 +10,13 @@ import (
 	"healer/internal/lab/localpg/pgtest"
 )
 
-const balances = "SELECT string_agg(balance::text, ' ' ORDER BY id) FROM account"
+const balances = "SELECT string_agg(balance::text, ' ' ORDER BY id) FROM wallet"
 
 // writersCluster takes writes on all nodes under commit: quorum. Only with the event triggers does it have receivers.
 func writersCluster(t *testing.T, triggers bool) *cluster {
 	t.Helper()
-	const schema = `CREATE TABLE account (id int PRIMARY KEY, balance int, name text UNIQUE);
-		INSERT INTO account SELECT g, 1000 FROM generate_series(1, 3) g`
+	const schema = `CREATE TABLE wallet (id int PRIMARY KEY, balance int, name text UNIQUE);
+		INSERT INTO wallet SELECT g, 1000 FROM generate_series(1, 3) g`
 	c := newCluster(t, localpg.Options{Links: true, Schema: []string{schema}}, nil)
 	c.cfg.Profile, c.cfg.Commit = config.HandsOff, config.CommitQuorum
 	c.cfg.Schema = config.Schema{Heal: config.HealSchema, Triggers: triggers}
@@ -35,22 +35,22 @@ func TestTenantMovesAndComesHome(t *testing.T) {
 	t.Parallel()
 	c := writersCluster(t, true)
 	reader, err := c.Mesh.Node("n2").Connect(t.Context())
-	c.Must(err, reader.PgConn().Exec(t.Context(), "BEGIN; LOCK account IN SHARE MODE").Close())
+	c.Must(err, reader.PgConn().Exec(t.Context(), "BEGIN; LOCK wallet IN SHARE MODE").Close())
 	release := c.holdBack()
-	c.Must(<-c.commit("n1", "UPDATE account SET balance = balance + (ARRAY[-100, 100])[id] WHERE id < 3"))
+	c.Must(<-c.commit("n1", "UPDATE wallet SET balance = balance + (ARRAY[-100, 100])[id] WHERE id < 3"))
 	c.Must(c.Mesh.Kill(t.Context(), "n1"))
 	release()
 
 	c.answersWith("n2", "/writable", http.StatusServiceUnavailable, "missing transactions from n1")
 	c.Must(reader.Close(t.Context()))
 	c.passes("n2", "/writable")
-	c.Must(<-c.commit("n2", "UPDATE account SET balance = balance + (ARRAY[0, -10, 10])[id] WHERE id > 1"))
+	c.Must(<-c.commit("n2", "UPDATE wallet SET balance = balance + (ARRAY[0, -10, 10])[id] WHERE id > 1"))
 	c.selects(balances, "900 1090 1010", "n2", "n3")
 
 	// To the others, a commit that n1 makes before it has rejoined is one that it had not sent.
 	c.stopAll()
 	c.Must(c.Mesh.Node("n1").Start(t.Context()))
-	c.script("n1", "SET synchronous_commit = local; UPDATE account SET balance = balance + (ARRAY[-1, 1])[id] WHERE id < 3")
+	c.script("n1", "SET synchronous_commit = local; UPDATE wallet SET balance = balance + (ARRAY[-1, 1])[id] WHERE id < 3")
 	c.startAll()
 	c.passes("n1", "/writable")
 	c.statusHas()
@@ -63,9 +63,9 @@ func TestStoredCommitsAreAppliedPastADuplicate(t *testing.T) {
 	c := writersCluster(t, true)
 	release := c.holdBack()
 	c.Mesh.Link("n2", "n1").Cut()
-	c.Must(<-c.commit("n1", "INSERT INTO account VALUES (4, 4, 'twice')"))
-	c.Must(<-c.commit("n1", "UPDATE account SET balance = 1 WHERE id = 1"))
-	c.Must(<-c.commit("n2", "INSERT INTO account VALUES (5, 5, 'twice')"))
+	c.Must(<-c.commit("n1", "INSERT INTO wallet VALUES (4, 4, 'twice')"))
+	c.Must(<-c.commit("n1", "UPDATE wallet SET balance = 1 WHERE id = 1"))
+	c.Must(<-c.commit("n2", "INSERT INTO wallet VALUES (5, 5, 'twice')"))
 	c.selects(balances, "1000 1000 1000 5", "n3")
 	c.Must(c.Mesh.Kill(t.Context(), "n1"))
 	release()
@@ -81,7 +81,7 @@ func TestDeadlockAcrossServersEnds(t *testing.T) {
 	var commits []func()
 	for _, n := range c.Mesh.Nodes() {
 		conn, err := n.Connect(t.Context())
-		c.Must(err, conn.PgConn().Exec(t.Context(), "BEGIN; SET LOCAL synchronous_commit = on; UPDATE account SET balance = 1").Close())
+		c.Must(err, conn.PgConn().Exec(t.Context(), "BEGIN; SET LOCAL synchronous_commit = on; UPDATE wallet SET balance = 1").Close())
 		commits = append(commits, func() {
 			defer conn.Close(t.Context())
 			ended <- conn.PgConn().Exec(t.Context(), "COMMIT").Close()
@@ -94,5 +94,5 @@ func TestDeadlockAcrossServersEnds(t *testing.T) {
 	if errors.Join(<-ended, <-ended, <-ended) == nil {
 		t.Error("all three commits were acknowledged, although none could be applied")
 	}
-	c.Must(<-c.commit("n1", "UPDATE account SET balance = 2"))
+	c.Must(<-c.commit("n1", "UPDATE wallet SET balance = 2"))
 }
