@@ -26,6 +26,7 @@ type applier struct {
 	sizes
 
 	begin, setup, commit, nothing Statement
+	insertRecord, deleteRecord    Statement
 	savepoint, release            Statement
 
 	// ops is the batch that is being collected, bytes its size.
@@ -97,9 +98,11 @@ func newApplier(s *Session, report *Report, known *Clashes) *applier {
 		commit:  Statement{sql: "COMMIT"},
 		nothing: Statement{sql: "SELECT WHERE false"},
 
-		savepoint: Statement{sql: "SAVEPOINT healer_row"},
-		release:   Statement{sql: "RELEASE healer_row"},
-		window:    1,
+		insertRecord: Statement{sql: insertRecordSQL()},
+		deleteRecord: Statement{sql: deleteRecordSQL()},
+		savepoint:    Statement{sql: "SAVEPOINT healer_row"},
+		release:      Statement{sql: "RELEASE healer_row"},
+		window:       1,
 	}
 	if known.Referee != nil || s.RecordsAll {
 		// A transaction whose changes are all skipped still needs a commit record, as evidence that the
@@ -114,16 +117,20 @@ func (a *applier) start(lsn topology.LSN, micros int64) {
 	a.lsn, a.micros, a.at = lsn, micros, []byte(db.Timestamp(micros))
 }
 
+func (a *applier) openTransaction() {
+	if !a.open {
+		a.open = true
+		a.add(op{Kind: wal.MsgBegin, lsn: a.lsn, st: &a.begin})
+	}
+}
+
 // change sends one row change.
 func (a *applier) change(ctx context.Context, c *Change, key keyset.Key) error {
 	st, err := a.statementFor(c)
 	if err != nil {
 		return err
 	}
-	if !a.open {
-		a.open = true
-		a.add(op{Kind: wal.MsgBegin, lsn: a.lsn, st: &a.begin})
-	}
+	a.openTransaction()
 	if a.clashes.in(c.Table) {
 		return a.addSuspect(ctx, c, a.op(c, key, st))
 	}

@@ -17,6 +17,9 @@ func (c *Calls) KeepOrder(ctx context.Context, after wal.After, last bool) error
 }
 
 func (c *Calls) keepOrder(ctx context.Context, after wal.After, last bool) error {
+	if c.clashes.Referee != nil {
+		return c.queueRecord(ctx, after.Row())
+	}
 	node, lsn, err := after.Awaited()
 	if err == nil && c.peers[node] < lsn {
 		err = c.readPeer(ctx, node)
@@ -31,6 +34,18 @@ func (c *Calls) keepOrder(ctx context.Context, after wal.After, last bool) error
 		return err
 	}
 	return c.readPeer(ctx, node)
+}
+
+// queueRecord sends a record with the batch. A live origin's rows may keep changing hands, and round trips for each
+// record would let its clients outrun the replay. The statements that follow check their rows again after the wait.
+func (c *Calls) queueRecord(ctx context.Context, row wal.Tuple) error {
+	if err := c.rowByRow(ctx); err != nil {
+		return err
+	}
+	c.openTransaction()
+	c.add(op{Kind: wal.MsgBegin, lsn: c.lsn, st: &c.insertRecord, params: [][]byte{row[0].Text, row[1].Text}})
+	c.add(op{Kind: wal.MsgBegin, lsn: c.lsn, st: &c.deleteRecord, params: [][]byte{row[0].Text}})
+	return nil
 }
 
 // peerSQL selects the progress of those of the origins $1 for which the session still waits. It flushes their last

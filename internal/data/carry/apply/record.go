@@ -28,10 +28,7 @@ func (c *Calls) Record(ctx context.Context, row wal.Tuple) error {
 }
 
 func (a *applier) record(ctx context.Context, row wal.Tuple) error {
-	if !a.open {
-		a.open = true
-		a.add(op{Kind: wal.MsgBegin, lsn: a.lsn, st: &a.begin})
-	}
+	a.openTransaction()
 	if err := a.drain(ctx); err != nil {
 		return err
 	}
@@ -44,10 +41,18 @@ func (a *applier) record(ctx context.Context, row wal.Tuple) error {
 // record inserts the journal row, whose trigger runs the DDL, and deletes it again. Whatever the trigger writes thus lies
 // between the INSERT and the DELETE in the target's WAL, as it does with an apply worker.
 func (s *Session) record(ctx context.Context, row wal.Tuple) error {
-	table, batch := schema.QuoteTable(schema.Journal()), &pgconn.Batch{}
-	batch.ExecParams("INSERT INTO "+table+" VALUES ($1, $2)", [][]byte{row[0].Text, row[1].Text}, nil, nil, nil)
-	batch.ExecParams("DELETE FROM ONLY "+table+" WHERE id = $1", [][]byte{row[0].Text}, nil, nil, nil)
+	batch := &pgconn.Batch{}
+	batch.ExecParams(insertRecordSQL(), [][]byte{row[0].Text, row[1].Text}, nil, nil, nil)
+	batch.ExecParams(deleteRecordSQL(), [][]byte{row[0].Text}, nil, nil, nil)
 	return s.conn.ExecBatch(ctx, batch).Close()
+}
+
+func insertRecordSQL() string {
+	return "INSERT INTO " + schema.QuoteTable(schema.Journal()) + " VALUES ($1, $2)"
+}
+
+func deleteRecordSQL() string {
+	return "DELETE FROM ONLY " + schema.QuoteTable(schema.Journal()) + " WHERE id = $1"
 }
 
 // explainRecord turns the target's refusal into a Fault, unless it is about locks, resources or the connection.

@@ -90,7 +90,8 @@ $$;
 
 -- How long this session may wait for a subscription. A worker answers no keepalive meanwhile. Nobody waits for a link
 -- that Healer relays, or holds for a migration or a new primary, because those plans wait for the other links. Nor
--- does a plan wait for a disabled subscription, which it may be going to apply itself.
+-- does a plan wait for a disabled subscription, which it may be going to apply itself, unless that is being healed: such
+-- links are applied side by side.
 CREATE OR REPLACE FUNCTION healer_ddl.patience(sub oid) RETURNS interval LANGUAGE sql AS $$
 	SELECT CASE
 		WHEN EXISTS (SELECT FROM pg_replication_origin
@@ -99,6 +100,8 @@ CREATE OR REPLACE FUNCTION healer_ddl.patience(sub oid) RETURNS interval LANGUAG
 		WHEN healer_ddl.in_worker() THEN least('30 s', nullif(current_setting('wal_sender_timeout')::interval, '0') / 2)
 		WHEN (SELECT subenabled FROM pg_subscription WHERE oid = sub)
 			OR EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'healer applies the store of ' || sub)
+			OR EXISTS (SELECT FROM pg_replication_origin
+				WHERE starts_with(roname, format('healer:link:%s:%s:', current_database(), sub)))
 		THEN '10 s'
 		ELSE '0' END
 $$;
