@@ -191,7 +191,7 @@ linters:
         primary:
           list-mode: strict
           files: ["${config-path}/internal/primary/*.go", "!$test"]
-          allow: [$gostd, healer/topology, healer/detector$, healer/planner, healer/internal/concurrent/beat, healer/internal/primary/election, healer/internal/primary/restore, healer/internal/primary/term]
+          allow: [$gostd, healer/topology, healer/detector$, healer/planner, healer/internal/concurrent/beat, healer/internal/primary/election, healer/internal/primary/quorum, healer/internal/primary/restore, healer/internal/primary/term]
         executor:
           list-mode: strict
           files: ["${config-path}/executor/*.go", "!$test"]

@@ -46,6 +46,11 @@ func (g *Group) Where(keep func(engine.Pair, topology.Subscription) bool) *Group
 	}))
 }
 
+// Enabled returns a copy of the group with only the links whose subscriptions are enabled.
+func (g *Group) Enabled() *Group {
+	return g.Where(func(_ engine.Pair, sub topology.Subscription) bool { return sub.Enabled })
+}
+
 // WithLinks returns a copy of the group with the given links, which may include links that have not been observed yet.
 func (g *Group) WithLinks(links []engine.Pair) *Group {
 	other := *g

@@ -119,7 +119,7 @@ func capacityFindings(b base, c catalog, n topology.NodeState, peers int) []topo
 			Remedy: fmt.Sprintf("ALTER SYSTEM SET %s = '%d' (a restart is needed to change it)", setting, used+need),
 		})
 	}
-	// Receivers leave some free themselves, and are gone when the primary is lost.
+	// Receivers leave enough free themselves.
 	need("free_slots", "max_replication_slots", c.SlotsUsed-len(c.Receivers), slots)
 	need("free_wal_senders", "max_wal_senders", c.SendersUsed-len(c.Receivers), clones)
 	need("free_origins", originSetting, c.OriginsUsed, peers+1+c.Neighbours)

@@ -33,7 +33,8 @@ func (c *Calls) keepOrder(ctx context.Context, after wal.After, last bool) error
 	if err := c.record(ctx, after.Row()); err != nil {
 		return err
 	}
-	return c.readPeer(ctx, node)
+	c.peers[node] = max(c.peers[node], lsn)
+	return nil
 }
 
 // queueRecord sends a record with the batch. A live origin's rows may keep changing hands, and round trips for each
@@ -48,9 +49,9 @@ func (c *Calls) queueRecord(ctx context.Context, row wal.Tuple) error {
 	return nil
 }
 
-// peerSQL selects the progress of those of the origins $1 for which the session still waits. It flushes their last
-// commit, which PostgreSQL counts as progress before it is flushed and visible.
-const peerSQL = `SELECT coalesce(pg_catalog.pg_replication_origin_progress(roname, true), '0/0')
+// peerSQL selects the progress of those of the origins $1 for which the session still waits. It leaves out their last
+// commit, which may not be visible yet.
+const peerSQL = `SELECT coalesce(pg_catalog.pg_replication_origin_progress(roname, false) - 1, '0/0')
 	FROM pg_catalog.pg_replication_origin WHERE roname = ANY ($1::text[])
 		AND pg_catalog.current_setting('healer_ddl.overtaking_' || roname, true) IS DISTINCT FROM 'on'`
 

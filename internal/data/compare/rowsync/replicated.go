@@ -7,14 +7,13 @@ import (
 
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/mesh"
-	"healer/postgres/engine"
 	"healer/topology"
 )
 
 // replicatedIn answers from the group's list of tables, which is read only if a row keeps changing.
 func replicatedIn(ctx context.Context, g *mesh.Group) bykey.Replicated {
 	list := sync.OnceValues(func() ([]mesh.Table, error) {
-		return g.Where(func(_ engine.Pair, sub topology.Subscription) bool { return sub.Enabled }).Tables(ctx)
+		return g.Enabled().Tables(ctx)
 	})
 	return func(table topology.TableName, nodes []string) (bool, error) {
 		all, err := list()

@@ -3,6 +3,8 @@ COMMENT ON SCHEMA healer_ddl IS 'Replicates schema changes in order with the row
 -- Each record is deleted by the transaction that inserts it, so only the WAL has any. The table is unlogged until every node
 -- has it, because a refresh of a subscription fails if its provider publishes a table that the subscriber lacks.
 CREATE UNLOGGED TABLE IF NOT EXISTS healer_ddl.journal (id uuid PRIMARY KEY, record jsonb NOT NULL);
+-- Clients write to it all the time, and would wait while autovacuum shortens it.
+ALTER TABLE healer_ddl.journal SET (vacuum_truncate = false);
 
 -- What follows belongs to one node, so it is unlogged: FOR ALL TABLES would publish it otherwise.
 

@@ -31,10 +31,13 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.order_change() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-	setting text := concat('healer_ddl.covered_', (pg_xact_commit_timestamp_origin(OLD.xmin)).roident);
+	setting text;
 BEGIN
-	IF age(OLD.xmin) >= age(nullif(current_setting(setting, true), '')::xid) IS NOT TRUE THEN
-		setting := set_config(setting, healer_ddl.come_after(OLD.xmin)::text, true);
+	IF (CASE WHEN current_setting('track_commit_timestamp') = 'on' THEN (pg_xact_commit_timestamp_origin(OLD.xmin)).roident <> 0 END) THEN
+		setting := concat('healer_ddl.covered_', (pg_xact_commit_timestamp_origin(OLD.xmin)).roident);
+		IF age(OLD.xmin) >= age(nullif(current_setting(setting, true), '')::xid) IS NOT TRUE THEN
+			setting := set_config(setting, healer_ddl.come_after(OLD.xmin)::text, true);
+		END IF;
 	END IF;
 	IF TG_OP = 'DELETE' THEN
 		RETURN OLD;
@@ -146,6 +149,19 @@ BEGIN
 	RETURN true;
 END $$;
 
+-- A commit counts as progress just before it is visible. An apply worker finds its rows even so, but a statement of
+-- Healer's replay would not.
+CREATE OR REPLACE FUNCTION healer_ddl.await_visible(origin text, lsn pg_lsn) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+	FOR attempt IN 1..1000 LOOP
+		EXIT WHEN pg_replication_origin_progress(origin, false) > lsn;
+		PERFORM pg_stat_clear_snapshot();
+		EXIT WHEN NOT EXISTS (SELECT FROM pg_stat_get_activity(NULL)
+			WHERE (pg_xact_commit_timestamp_origin(backend_xid)).roident = pg_replication_origin_oid(origin));
+		PERFORM pg_sleep(0.001);
+	END LOOP;
+END $$;
+
 -- Carries out a record. A session that has waited in vain waits no more until that peer has caught up, and leaves the
 -- mark that the Go function term.ParseOvertaken reads.
 CREATE OR REPLACE FUNCTION healer_ddl.keep_order(node text, lsn pg_lsn) RETURNS void LANGUAGE plpgsql AS $$
@@ -153,22 +169,26 @@ DECLARE
 	origin text := healer_ddl.origins() ->> node;
 	setting text := 'healer_ddl.overtaking_' || origin;
 	overtaking boolean := coalesce(current_setting(setting, true) = 'on', false);
+	reached boolean;
 	mark text;
 BEGIN
 	IF pg_replication_origin_oid(origin) IS NULL THEN
 		RETURN; -- it is this node, or one that has left
-	ELSIF pg_replication_origin_progress(origin, false) >= lsn THEN
-		IF overtaking THEN
-			PERFORM set_config(setting, 'off', false);
-		END IF;
-		RETURN;
-	ELSIF NOT overtaking THEN
-		IF healer_ddl.await_peer(node, substr(origin, 4)::oid, lsn) THEN
-			RETURN;
-		END IF;
-		RAISE WARNING 'healer: changes are applied ahead of earlier ones of %, which have not arrived', node;
-		PERFORM set_config(setting, 'on', false);
 	END IF;
-	mark := format('healer:overtaken:%s:%s:%s', current_database(), node, pg_backend_pid());
-	PERFORM pg_replication_origin_create(mark) WHERE pg_replication_origin_oid(mark) IS NULL;
+	reached := coalesce(pg_replication_origin_progress(origin, false) >= lsn, false);
+	IF NOT reached AND NOT overtaking THEN
+		reached := healer_ddl.await_peer(node, substr(origin, 4)::oid, lsn);
+	END IF;
+	IF overtaking = reached THEN
+		PERFORM set_config(setting, CASE WHEN reached THEN 'off' ELSE 'on' END, false);
+	END IF;
+	IF NOT reached THEN
+		mark := format('healer:overtaken:%s:%s:%s', current_database(), node, pg_backend_pid());
+		IF pg_replication_origin_oid(mark) IS NULL THEN
+			RAISE WARNING 'healer: changes are applied ahead of earlier ones of %, which have not arrived', node;
+			PERFORM pg_replication_origin_create(mark);
+		END IF;
+	ELSIF current_query() IS NOT NULL THEN -- a worker has none
+		PERFORM healer_ddl.await_visible(origin, lsn);
+	END IF;
 END $$;

@@ -35,7 +35,7 @@ SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 	ORDER BY id
 $$;
 
--- The condition spares a node's own rows the call. Without commit timestamps, its second part would fail.
+-- A WHEN clause would cost more than the call that it saves, because PostgreSQL parses it for each statement.
 CREATE OR REPLACE FUNCTION healer_ddl.set_order_triggers(rel regclass, ordered boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	t record := healer_ddl.order_triggers(rel, ordered);
@@ -48,8 +48,7 @@ BEGIN
 		EXECUTE format('CREATE TRIGGER _healer_%1$s BEFORE ' || CASE name
 			WHEN 'order_insert' THEN 'INSERT ON %2$s'
 			WHEN 'note_deletion' THEN 'DELETE ON %2$s FOR EACH ROW'
-			ELSE 'UPDATE OR DELETE ON %2$s FOR EACH ROW WHEN (current_setting(''track_commit_timestamp'') = ''on''
-				AND (pg_xact_commit_timestamp_origin(OLD.xmin)).roident <> ''0'')'
+			ELSE 'UPDATE OR DELETE ON %2$s FOR EACH ROW'
 			END || ' EXECUTE FUNCTION healer_ddl.%1$s()', name, rel);
 		UPDATE pg_trigger SET tgisinternal = true, tgenabled = CASE name WHEN 'note_deletion' THEN 'R' ELSE tgenabled END
 		WHERE tgrelid = rel AND tgname = ('_healer_' || name)::name;
