@@ -39,10 +39,15 @@ func (s *step) refuseWhileOvertaken() {
 		o.marks, o.providers = marks, providers
 		o.since = s.Now
 	}
+	what := " has applied changes ahead of earlier ones from " + strings.Join(late, " and ") +
+		", and those rows have not been compared yet"
+	s.answer.Findings = append(s.answer.Findings, topology.Finding{
+		Code: "rows_overtaken", Detail: s.node + what,
+		Remedy: "let that link catch up: agents then repair the tables with a key, and healer verify checks the others",
+	})
 	inOrder := func(node string) bool { return s.observed(node).Reachable && !term.Overtaken(s.observed(node)) }
 	if !s.overdue(&o.standstill, late) && slices.ContainsFunc(s.View.Fit, inOrder) {
-		s.answer.Lacks = "it has applied changes ahead of earlier ones from " + strings.Join(late, " and ") +
-			", and those rows have not been compared yet"
+		s.answer.Lacks = "it" + what
 	}
 	if t := s.task(ForgetOvertaken, ""); s.repaired(late) && s.readSince(t.ended) {
 		s.start(t, t.ended.Add(checkEvery), Action{Links: links, Limit: nodeLimit})

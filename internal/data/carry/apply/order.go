@@ -53,7 +53,7 @@ func (c *Calls) queueRecord(ctx context.Context, row wal.Tuple) error {
 // commit, which may not be visible yet.
 const peerSQL = `SELECT coalesce(pg_catalog.pg_replication_origin_progress(roname, false) - 1, '0/0')
 	FROM pg_catalog.pg_replication_origin WHERE roname = ANY ($1::text[])
-		AND pg_catalog.current_setting('healer_ddl.overtaking_' || roname, true) IS DISTINCT FROM 'on'`
+		AND coalesce(pg_catalog.current_setting('healer_ddl.overtaking_' || roname, true), '') = ''`
 
 // readPeer first applies the complete transactions, for which the node's apply worker may be waiting in turn.
 func (c *Calls) readPeer(ctx context.Context, node string) error {

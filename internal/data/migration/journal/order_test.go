@@ -17,6 +17,7 @@ import (
 func ordered(t *testing.T) lab {
 	t.Helper()
 	const old = `SET ROLE app; CREATE TABLE account (id int PRIMARY KEY, balance int);
+		CREATE TABLE person (id int PRIMARY KEY, mail text UNIQUE, n int); CREATE TABLE post (author int REFERENCES person);
 		CREATE TABLE keyless (a int); ALTER TABLE keyless REPLICA IDENTITY FULL; RESET ROLE`
 	l := lab{Lab: pgtest.NewLab(t, localpg.Options{Nodes: 3, Schema: []string{roles, old}}), role: "app"}
 	l.Everywhere(grants.Script("healer") + journal.Script("healer"))
@@ -80,6 +81,7 @@ func TestChangesOfARowStayInOrder(t *testing.T) {
 			INSERT INTO account VALUES (1, 0) ON CONFLICT (id) DO UPDATE SET balance = account.balance + 1; COMMIT`, "account", "(1,101)",
 		},
 		{"a key that is used again", "DELETE FROM account", "INSERT INTO account VALUES (1, 7)", "account", "(1,7)"},
+		{"a referenced table", "INSERT INTO person VALUES (1, 'a', 1)", "UPDATE person SET n = 2", "person", "(1,a,2)"},
 		{"no key", "INSERT INTO keyless VALUES (1), (2)", "DELETE FROM keyless WHERE a = 1", "keyless", "(2)"},
 		{"a move between new partitions", "INSERT INTO parts VALUES (1, 1)", "UPDATE parts SET id = 11", "parts", "(11,1)"},
 		{"a key of a partition", "DELETE FROM high", "INSERT INTO parts VALUES (11, 2)", "parts", "(11,2)"},
@@ -124,6 +126,14 @@ func TestEveryWaitForOrderEnds(t *testing.T) {
 	l.link("n2", "ENABLE")
 	l.becomes("n3", "SELECT count(*) FROM first", "1")
 	l.expect("n3", overtakenSQL, "1")
+
+	t.Log("once it has come, the worker waits again")
+	l.Exec("n3", "ALTER SYSTEM RESET wal_sender_timeout")
+	l.Must(l.Mesh.Node("n3").Reload())
+	l.link("n1", "ENABLE")
+	l.delivered()
+	l.overtake("INSERT INTO keyless VALUES (1)", "DELETE FROM keyless")
+	l.becomes("n3", waitingSQL, "1")
 }
 
 func TestOrderDisturbsNoClient(t *testing.T) {
@@ -131,6 +141,13 @@ func TestOrderDisturbsNoClient(t *testing.T) {
 	t.Parallel()
 	l := ordered(t)
 	l.migrate("INSERT INTO account SELECT g, 0 FROM generate_series(1, 1000) g")
+
+	t.Log("a unique column that keeps its value waits for no check of a foreign key")
+	l.migrate("INSERT INTO person VALUES (1, 'a', 1)")
+	author := l.session("n1", "app").PgConn()
+	l.Must(author.Exec(l.Context(), "BEGIN; INSERT INTO post VALUES (1)").Close())
+	l.migrate("SET lock_timeout = '5s'", "UPDATE person SET mail = 'a', n = 2")
+	l.Must(author.Exec(l.Context(), "COMMIT").Close())
 
 	t.Log("many rows need one record, and a node's own rows none")
 	client := l.session("n2", "app")

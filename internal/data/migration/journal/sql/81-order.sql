@@ -6,24 +6,33 @@ CREATE OR REPLACE FUNCTION healer_ddl.origins() RETURNS jsonb LANGUAGE sql AS $$
 	SELECT healer_ddl.settings() -> 'origins' -> coalesce(pg_sequence_last_value('healer_ddl.place'), 0)::text
 $$;
 
--- Records that this transaction comes after a visible one, if that is a peer's. The origin's progress includes it,
--- because PostgreSQL moves that before the commit becomes visible. To earlier versions, the record is a backfill of no
--- table. The Go package wal knows how its text begins.
-CREATE OR REPLACE FUNCTION healer_ddl.come_after(writer xid) RETURNS xid LANGUAGE plpgsql AS $$
+-- Records that this transaction comes after all that the node has applied of the peer with that origin, or of every peer
+-- if it is NULL. That includes each visible version, because PostgreSQL moves the progress first. To earlier releases,
+-- the record is a backfill of no table. The Go package wal knows how its text begins.
+CREATE OR REPLACE FUNCTION healer_ddl.come_after(id oid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-	id oid := (pg_xact_commit_timestamp_origin(writer)).roident;
-	setting text := 'healer_ddl.after_' || id;
 	node text;
+	setting text;
 	lsn text;
 BEGIN
-	SELECT key, pg_replication_origin_progress(value, false) INTO node, lsn FROM jsonb_each_text(healer_ddl.origins())
-	WHERE id IN (pg_replication_origin_oid(value), pg_replication_origin_oid('healer:repair:' || key))
-		AND pg_replication_origin_oid(value) IS NOT NULL;
-	IF lsn <> coalesce(current_setting(setting, true), '') AND NOT pg_replication_origin_session_is_setup() THEN
-		PERFORM set_config(setting, lsn, true),
-			healer_ddl.emit(jsonb_build_object('kind', 'columns', 'after', jsonb_build_object('node', node, 'lsn', lsn)));
-	END IF;
-	RETURN writer;
+	FOR node, setting, lsn IN
+		SELECT key, 'healer_ddl.after_' || value, pg_replication_origin_progress(value, false) FROM jsonb_each_text(healer_ddl.origins())
+		WHERE pg_replication_origin_oid(value) IS NOT NULL
+			AND (id IS NULL OR id IN (pg_replication_origin_oid(value), pg_replication_origin_oid('healer:repair:' || key)))
+	LOOP
+		IF lsn <> coalesce(current_setting(setting, true), '') AND NOT pg_replication_origin_session_is_setup() THEN
+			PERFORM set_config(setting, lsn, true),
+				healer_ddl.emit(jsonb_build_object('kind', 'columns', 'after', jsonb_build_object('node', node, 'lsn', lsn)));
+		END IF;
+	END LOOP;
+END $$;
+
+-- For the tables that must have no row trigger; see locks_too_much().
+CREATE OR REPLACE FUNCTION healer_ddl.order_statement() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	PERFORM healer_ddl.come_after(NULL);
+	RETURN NULL;
 END $$;
 
 -- One origin's transactions are applied one by one, so a record also covers those with older ids. That keeps it cheap
@@ -31,12 +40,11 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.order_change() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-	setting text;
+	id oid := CASE WHEN current_setting('track_commit_timestamp') = 'on' THEN (pg_xact_commit_timestamp_origin(OLD.xmin)).roident END;
 BEGIN
-	IF (CASE WHEN current_setting('track_commit_timestamp') = 'on' THEN (pg_xact_commit_timestamp_origin(OLD.xmin)).roident <> 0 END) THEN
-		setting := concat('healer_ddl.covered_', (pg_xact_commit_timestamp_origin(OLD.xmin)).roident);
-		IF age(OLD.xmin) >= age(nullif(current_setting(setting, true), '')::xid) IS NOT TRUE THEN
-			setting := set_config(setting, healer_ddl.come_after(OLD.xmin)::text, true);
+	IF id <> 0 THEN
+		IF age(OLD.xmin) >= age(nullif(current_setting('healer_ddl.covered_' || id, true), '')::xid) IS NOT TRUE THEN
+			PERFORM healer_ddl.come_after(id), set_config('healer_ddl.covered_' || id, OLD.xmin::text, true);
 		END IF;
 	END IF;
 	IF TG_OP = 'DELETE' THEN
@@ -68,7 +76,7 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.order_insert() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-	PERFORM healer_ddl.come_after(xmin) FROM healer_ddl.deletions
+	PERFORM healer_ddl.come_after((pg_xact_commit_timestamp_origin(xmin)).roident) FROM healer_ddl.deletions
 	WHERE relid = coalesce(pg_partition_root(TG_RELID)::oid, TG_RELID) AND at > now() - interval '70 s'
 		AND current_setting('track_commit_timestamp') = 'on';
 	RETURN NULL;
@@ -162,25 +170,31 @@ BEGIN
 	END LOOP;
 END $$;
 
--- Carries out a record. A session that has waited in vain waits no more until that peer has caught up, and leaves the
+-- Carries out a record. A session that has waited in vain waits no more until that LSN has arrived, and leaves the
 -- mark that the Go function term.ParseOvertaken reads.
 CREATE OR REPLACE FUNCTION healer_ddl.keep_order(node text, lsn pg_lsn) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	origin text := healer_ddl.origins() ->> node;
 	setting text := 'healer_ddl.overtaking_' || origin;
-	overtaking boolean := coalesce(current_setting(setting, true) = 'on', false);
+	in_vain pg_lsn := nullif(current_setting(setting, true), '');
+	progress pg_lsn;
 	reached boolean;
 	mark text;
 BEGIN
 	IF pg_replication_origin_oid(origin) IS NULL THEN
 		RETURN; -- it is this node, or one that has left
 	END IF;
-	reached := coalesce(pg_replication_origin_progress(origin, false) >= lsn, false);
-	IF NOT reached AND NOT overtaking THEN
-		reached := healer_ddl.await_peer(node, substr(origin, 4)::oid, lsn);
+	progress := coalesce(pg_replication_origin_progress(origin, false), '0/0');
+	reached := progress >= lsn;
+	IF in_vain IS NOT NULL THEN
+		IF reached OR progress >= in_vain OR healer_ddl.worker_has_passed(substr(origin, 4)::oid, in_vain) THEN
+			PERFORM set_config(setting, '', false);
+			in_vain := NULL;
+		END IF;
 	END IF;
-	IF overtaking = reached THEN
-		PERFORM set_config(setting, CASE WHEN reached THEN 'off' ELSE 'on' END, false);
+	IF NOT reached AND in_vain IS NULL THEN
+		reached := healer_ddl.await_peer(node, substr(origin, 4)::oid, lsn);
+		PERFORM set_config(setting, lsn::text, false) WHERE NOT reached;
 	END IF;
 	IF NOT reached THEN
 		mark := format('healer:overtaken:%s:%s:%s', current_database(), node, pg_backend_pid());

@@ -9,18 +9,37 @@ BEGIN
 			AND (attidentity <> '' OR attgenerated = '' AND starts_with(adbin::text, '{FUNCEXPR'))));
 END $$;
 
+-- With a BEFORE UPDATE row trigger, PostgreSQL locks a row FOR UPDATE if a unique column is generated or assigned, even
+-- to its old value, as many ORMs do. Clients could then deadlock with the checks of foreign keys. A part of a table
+-- counts only with its parents, because only the table that a statement names fires its statement triggers.
+CREATE OR REPLACE FUNCTION healer_ddl.locks_too_much(rel oid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+	RETURN EXISTS (SELECT FROM pg_trigger JOIN pg_constraint c ON c.oid = tgconstraint WHERE tgrelid = rel AND confrelid = rel)
+		AND EXISTS (SELECT FROM pg_index JOIN pg_attribute ON attrelid = rel AND attnum = ANY (indkey[:indnkeyatts - 1])
+			WHERE indrelid = rel AND indisunique AND indexprs IS NULL AND indpred IS NULL AND (NOT indisprimary OR attgenerated <> ''))
+		AND (SELECT bool_and(healer_ddl.locks_too_much(inhparent)) FROM pg_inherits WHERE inhrelid = rel) IS NOT FALSE;
+END $$;
+
 -- The functions of the triggers that a table should have, and of those that it has.
 CREATE OR REPLACE FUNCTION healer_ddl.order_triggers(rel oid, ordered boolean, OUT wanted text[], OUT present text[])
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
 	kind "char" := (SELECT relkind FROM pg_class WHERE oid = rel AND relnamespace <> 'healer_ddl'::regnamespace);
+	natural_key boolean;
+	by_statement boolean;
 BEGIN
 	present := ARRAY(SELECT substr(tgname, 9) FROM pg_trigger WHERE tgrelid = rel AND tgisinternal
-		AND tgname IN ('_healer_note_deletion', '_healer_order_change', '_healer_order_insert') ORDER BY tgname);
-	wanted := CASE
-		WHEN (ordered AND kind IN ('r', 'p')) IS NOT TRUE THEN '{}'
-		WHEN NOT healer_ddl.has_natural_key(rel) THEN CASE kind WHEN 'r' THEN '{order_change}' ELSE '{}' END
-		ELSE CASE kind WHEN 'r' THEN '{note_deletion,order_change,order_insert}' ELSE '{order_insert}' END END;
+		AND starts_with(tgname, '_healer_') ORDER BY tgname);
+	wanted := '{}';
+	IF ordered AND kind IN ('r', 'p') THEN
+		natural_key := healer_ddl.has_natural_key(rel);
+		by_statement := healer_ddl.locks_too_much(rel);
+		wanted := array_remove(ARRAY[
+			CASE WHEN kind = 'r' AND natural_key THEN 'note_deletion' END,
+			CASE WHEN kind = 'r' AND NOT by_statement THEN 'order_change' END,
+			CASE WHEN natural_key THEN 'order_insert' END,
+			CASE WHEN by_statement THEN 'order_statement' END], NULL);
+	END IF;
 END $$;
 
 -- The tables whose triggers are not as they should be. is_replicated() is too slow to ask about all.
@@ -47,6 +66,7 @@ BEGIN
 	FOR name IN SELECT unnest(t.wanted) EXCEPT SELECT unnest(t.present) LOOP
 		EXECUTE format('CREATE TRIGGER _healer_%1$s BEFORE ' || CASE name
 			WHEN 'order_insert' THEN 'INSERT ON %2$s'
+			WHEN 'order_statement' THEN 'UPDATE OR DELETE ON %2$s'
 			WHEN 'note_deletion' THEN 'DELETE ON %2$s FOR EACH ROW'
 			ELSE 'UPDATE OR DELETE ON %2$s FOR EACH ROW'
 			END || ' EXECUTE FUNCTION healer_ddl.%1$s()', name, rel);
