@@ -53,6 +53,8 @@ type Run struct {
 	everyRow atomic.Bool
 	// delivering serializes the readers' use of Unsent, which allows one attempt at a time, and their work on a tail.
 	delivering sync.Mutex
+	// tailPassed is set, under delivering, once the tail is dealt with for the first reader.
+	tailPassed bool
 }
 
 // New makes a Run without contacting any server. The caller must close it.

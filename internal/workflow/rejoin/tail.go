@@ -56,6 +56,7 @@ func (r *Run) passTail(ctx context.Context, p planner.Plan, reader string) (said
 			return said, err
 		}
 	}
+	r.tailPassed = true
 	return said, r.advanceReader(ctx, reader, p.Node, marks)
 }
 
@@ -63,7 +64,7 @@ func (r *Run) passTail(ctx context.Context, p planner.Plan, reader string) (said
 func (r *Run) depose(ctx context.Context, node string) (topology.Observation, error) {
 	obs, err := r.waiter.Refresh(ctx)
 	marks := primary.Depose(obs, node, r.Terms.Quorum)
-	if err != nil || len(marks) == 0 {
+	if err != nil || len(marks) == 0 || r.tailPassed {
 		return obs, err
 	}
 	for _, m := range marks {

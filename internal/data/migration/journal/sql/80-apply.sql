@@ -266,7 +266,8 @@ BEGIN
 	IF NOT pg_replication_origin_session_is_setup() THEN
 		RETURN NULL;
 	ELSIF NEW.record ? 'after' THEN
-		PERFORM healer_ddl.keep_order(NEW.record #>> '{after,node}', (NEW.record #>> '{after,lsn}')::pg_lsn);
+		PERFORM healer_ddl.keep_order(NEW.record #>> '{after,node}', (NEW.record #>> '{after,lsn}')::pg_lsn,
+			to_timestamp((NEW.record #>> '{after,at}')::float8));
 		RETURN NULL;
 	ELSIF NEW.id IN (TABLE healer_ddl.skipped) THEN
 		RETURN NULL;

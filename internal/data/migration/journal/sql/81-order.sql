@@ -22,7 +22,8 @@ BEGIN
 	LOOP
 		IF lsn <> coalesce(current_setting(setting, true), '') AND NOT pg_replication_origin_session_is_setup() THEN
 			PERFORM set_config(setting, lsn, true),
-				healer_ddl.emit(jsonb_build_object('kind', 'columns', 'after', jsonb_build_object('node', node, 'lsn', lsn)));
+				healer_ddl.emit(jsonb_build_object('kind', 'columns',
+					'after', jsonb_build_object('node', node, 'lsn', lsn, 'at', date_part('epoch', clock_timestamp()))));
 		END IF;
 	END LOOP;
 END $$;
@@ -99,7 +100,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.holds_up(sub oid) RETURNS boolean LANGUAGE
 	SELECT pg_backend_pid() IN (TABLE waiting)
 $$;
 
--- How long this session may wait for a subscription. A worker answers no keepalive meanwhile. Nobody waits for a link
+-- How long this session may wait for a subscription. Nobody waits for a link
 -- that Healer relays, or holds for a migration or a new primary, because those plans wait for the other links. Nor
 -- does a plan wait for a disabled subscription, which it may be going to apply itself, unless that is being healed: such
 -- links are applied side by side.
@@ -108,7 +109,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.patience(sub oid) RETURNS interval LANGUAG
 		WHEN EXISTS (SELECT FROM pg_replication_origin
 			WHERE starts_with(roname, format('healer:link:%s:%s:', current_database(), sub)) AND roname !~ ':duplicate_key:[^:]*$')
 		THEN interval '0'
-		WHEN healer_ddl.in_worker() THEN least('30 s', nullif(current_setting('wal_sender_timeout')::interval, '0') / 2)
+		WHEN healer_ddl.in_worker() THEN '30 s'
 		WHEN (SELECT subenabled FROM pg_subscription WHERE oid = sub)
 			OR EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'healer applies the store of ' || sub)
 			OR EXISTS (SELECT FROM pg_replication_origin
@@ -117,27 +118,29 @@ CREATE OR REPLACE FUNCTION healer_ddl.patience(sub oid) RETURNS interval LANGUAG
 		ELSE '0' END
 $$;
 
--- Rolls the transaction back if it is in the way, so that it is applied again later. A worker is terminated, because
--- an error would count against its subscription, and may disable that.
-CREATE OR REPLACE FUNCTION healer_ddl.give_way(sub oid, node text) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.worker_is_disabled() RETURNS boolean LANGUAGE sql AS $$
+	SELECT EXISTS (SELECT FROM pg_stat_subscription w JOIN pg_subscription s ON s.oid = w.subid WHERE w.pid = pg_backend_pid() AND NOT s.subenabled)
+$$;
+
+-- Rolls the transaction back, so that it is applied again later. A worker is terminated, because an error would count
+-- against its subscription, and may disable that.
+CREATE OR REPLACE FUNCTION healer_ddl.start_again(node text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-	PERFORM pg_stat_clear_snapshot();
-	IF healer_ddl.holds_up(sub) OR EXISTS (
-		SELECT FROM pg_stat_subscription w JOIN pg_subscription s ON s.oid = w.subid WHERE w.pid = pg_backend_pid() AND NOT s.subenabled)
-	THEN
-		RAISE LOG 'healer: a transaction that waits for earlier ones of % is rolled back, and will be applied again', node;
-		PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(1) WHERE healer_ddl.in_worker();
-		RAISE deadlock_detected USING MESSAGE = format('healer: this transaction blocks an earlier one of %s', node);
-	END IF;
+	RAISE LOG 'healer: a transaction that waits for earlier ones of % is rolled back, and will be applied again', node;
+	PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(1) WHERE healer_ddl.in_worker();
+	RAISE deadlock_detected USING MESSAGE = format('healer: this transaction blocks an earlier one of %s', node);
 END $$;
 
--- Reports whether the node has applied a peer's transactions up to an LSN, after waiting for that.
-CREATE OR REPLACE FUNCTION healer_ddl.await_peer(node text, sub oid, lsn pg_lsn) RETURNS boolean LANGUAGE plpgsql AS $$
+-- Reports whether the node has applied a peer's transactions up to an LSN, after waiting for that. A worker answers no
+-- keepalive meanwhile. If that would cost it its connection, it starts again, until the record is as old as its patience.
+CREATE OR REPLACE FUNCTION healer_ddl.await_peer(node text, sub oid, lsn pg_lsn, recorded timestamptz) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
 	origin text := 'pg_' || sub;
 	began timestamptz := clock_timestamp();
 	checked interval := '0';
 	waited interval;
+	patience interval;
+	silent boolean;
 BEGIN
 	PERFORM set_config('application_name', 'healer: waiting for ' || node, true);
 	LOOP
@@ -147,9 +150,15 @@ BEGIN
 		IF waited > checked + '100 ms' THEN
 			checked := waited;
 			EXIT WHEN NOT EXISTS (SELECT FROM pg_subscription WHERE oid = sub);
-			PERFORM healer_ddl.give_way(sub, node);
-			IF waited > healer_ddl.patience(sub) THEN
+			PERFORM pg_stat_clear_snapshot();
+			patience := healer_ddl.patience(sub);
+			silent := healer_ddl.in_worker() AND waited > nullif(current_setting('wal_sender_timeout')::interval, '0') / 2;
+			IF healer_ddl.holds_up(sub) OR healer_ddl.worker_is_disabled() THEN
+				PERFORM healer_ddl.start_again(node);
+			ELSIF waited > patience OR silent AND clock_timestamp() NOT BETWEEN recorded - patience AND recorded + patience THEN
 				RETURN false;
+			ELSIF silent THEN
+				PERFORM healer_ddl.start_again(node);
 			END IF;
 		END IF;
 		PERFORM pg_sleep(least(extract(epoch FROM waited) / 10 + 0.0005, 0.02));
@@ -172,7 +181,7 @@ END $$;
 
 -- Carries out a record. A session that has waited in vain waits no more until that LSN has arrived, and leaves the
 -- mark that the Go function term.ParseOvertaken reads.
-CREATE OR REPLACE FUNCTION healer_ddl.keep_order(node text, lsn pg_lsn) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.keep_order(node text, lsn pg_lsn, recorded timestamptz) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	origin text := healer_ddl.origins() ->> node;
 	setting text := 'healer_ddl.overtaking_' || origin;
@@ -193,7 +202,7 @@ BEGIN
 		END IF;
 	END IF;
 	IF NOT reached AND in_vain IS NULL THEN
-		reached := healer_ddl.await_peer(node, substr(origin, 4)::oid, lsn);
+		reached := healer_ddl.await_peer(node, substr(origin, 4)::oid, lsn, recorded);
 		PERFORM set_config(setting, lsn::text, false) WHERE NOT reached;
 	END IF;
 	IF NOT reached THEN
