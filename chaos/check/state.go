@@ -39,7 +39,7 @@ func progress(f *facts) (found []string) {
 // and leaves the others at its last transaction.
 func (f *facts) skippedTail(node string) bool {
 	return !f.lost(node) && slices.ContainsFunc(f.Events, func(e events.Event) bool {
-		return e.Subject == node && bytes.Contains(e.Data, []byte("the deposed primary "+node+" had not sent"))
+		return e.Subject == node && bytes.Contains(e.Data, []byte(node+" had not sent, "))
 	})
 }
 
