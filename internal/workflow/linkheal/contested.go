@@ -22,8 +22,9 @@ const (
 	contestedRounds = 10
 	// holdLimit is how long links on which clients write stay taken over once their backlogs are applied.
 	holdLimit = 3 * time.Second
-	// asideBarriers are granted in any case if two rows have one key. They suffice to replace what is left of the loser.
-	asideBarriers = 3
+	// Clients count as writing once busyBarriers in a row have brought transactions. If two rows have one key, as many
+	// suffice to replace what is left of the loser.
+	busyBarriers = 3
 	// haltedPoll is how often a wait checks whether a subscription that PostgreSQL has disabled works again.
 	haltedPoll = 100 * time.Millisecond
 )
@@ -74,15 +75,18 @@ func (s *attempt) briefly(barrier bykey.Barrier) bykey.Barrier {
 	if s.options.Keep != "" || s.options.Migrated { // a later comparison would not know what this one does
 		return barrier
 	}
-	began, applied, calls := time.Now(), s.applied, 0
+	began, busy := time.Now(), 0
 	return func(ctx context.Context) error {
-		calls++
-		overdue := s.applied > applied && time.Since(began) > holdLimit
-		needed := calls <= asideBarriers && slices.ContainsFunc(s.links, (*takenLink).setsAside)
-		if overdue && !needed {
+		if busy >= busyBarriers && time.Since(began) > holdLimit {
 			return errHeldTooLong
 		}
-		return barrier(ctx)
+		before := s.applied
+		err := barrier(ctx)
+		busy++
+		if s.applied == before {
+			busy = 0
+		}
+		return err
 	}
 }
 
