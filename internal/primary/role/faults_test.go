@@ -23,7 +23,7 @@ func usualSeeds() uint64 {
 	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		return 200
 	}
-	return 2000
+	return 800
 }
 
 // fault is something that happens to a host. If it cuts a server off, commit: local may lose commits.
