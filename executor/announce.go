@@ -152,7 +152,7 @@ func (r *run) announceEnd(o Outcome, cause error) {
 // announceEqual publishes the result of a recovery that found nothing missing once it had disabled the survivors' subscriptions
 // to the lost node, or nobody to compare with.
 func (r *run) announceEqual(o Outcome) {
-	fenced := false
+	fenced := len(o.Steps) == 1 && o.Steps[0].Step.Kind == planner.StepObserve // see Plan.Confirming
 	for _, s := range o.Steps {
 		fenced = fenced || (s.Step.Kind == planner.StepFence && s.State == StepDone)
 	}

@@ -15,6 +15,8 @@ import (
 type conclusions struct {
 	mu   sync.Mutex
 	last map[string]events.Event
+	// fenced has the lost writers that this agent has fenced outside a recovery.
+	fenced sync.Map
 }
 
 // take remembers a recovery.verified or recovery.incomplete event as the latest result of its recovery. It ignores other events.
@@ -28,6 +30,28 @@ func (c *conclusions) take(e events.Event) {
 		c.last = map[string]events.Event{}
 	}
 	c.last[e.Recovery] = e
+}
+
+// ran notes a run that has done more than to look, and so publishes its own outcome. Its event may arrive much later.
+func (c *conclusions) ran(node string, steps []executor.StepOutcome) {
+	for _, s := range steps {
+		if s.State == executor.StepDone && s.Step.Kind != planner.StepObserve {
+			c.fenced.Delete(node)
+		}
+	}
+}
+
+// unreported reports, once, whether a recovery has nothing to do only because the role was quicker. Operators still
+// expect its events.
+func (c *conclusions) unreported(p planner.Plan) bool {
+	if p.Kind != planner.Recovery {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, fenced := c.fenced.LoadAndDelete(p.Node)
+	_, reported := c.last[p.ID]
+	return fenced && !reported
 }
 
 // outdated returns a recovery's last event if p, a plan with nothing left to do, shows that the event is no longer true:

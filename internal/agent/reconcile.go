@@ -186,6 +186,9 @@ func (s *scheduler) handle(ctx context.Context, w planner.World, c planner.Case)
 	}
 	if c.Refusal == nil && c.Plan.Empty() {
 		s.history.correctConclusion(c.Plan)
+		if s.history.conclusions.unreported(c.Plan) {
+			c.Plan, c.Run = c.Plan.Confirming(), true
+		}
 	}
 	switch {
 	case c.Run:

@@ -33,7 +33,9 @@ var errSuspended = errors.New("the node was not added back to the cluster, becau
 func (s *scheduler) runForNode(ctx context.Context, obs topology.Observation, c planner.Case) {
 	job := s.job(c.Trigger, c.Plan, obs)
 	job.Next, job.Earlier = s.next, s.uncompared.take(c.Plan)
-	s.uncompared.keep(c.Plan, s.execute(ctx, job))
+	outcome := s.execute(ctx, job)
+	s.uncompared.keep(c.Plan, outcome)
+	s.history.conclusions.ran(c.Plan.Node, outcome.Steps)
 }
 
 // job wraps a plan for workflow.Run. Its policy treats the plan as already started, so new orders only affect the next run.

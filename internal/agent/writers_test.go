@@ -5,7 +5,9 @@ import (
 	"net/http"
 	"testing"
 
+	"healer/api"
 	"healer/config"
+	"healer/events"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
@@ -95,4 +97,22 @@ func TestDeadlockAcrossServersEnds(t *testing.T) {
 		t.Error("all three commits were acknowledged, although none could be applied")
 	}
 	c.Must(<-c.commit("n1", "UPDATE wallet SET balance = 2"))
+}
+
+// During a pause no recovery begins, so the survivors' agents are certain to fence the writer first.
+func TestRecoveryIsReportedIfTheStoresLeaveItNothingToDo(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := writersCluster(t, true)
+	c.mustSteer("n2", api.Pause, api.SteerRequest{})
+	release := c.holdBack()
+	c.Must(<-c.commit("n1", "UPDATE wallet SET balance = 1"))
+	c.Must(c.Mesh.Kill(t.Context(), "n1"))
+	release()
+	c.selects(balances, "1 1 1", "n2", "n3")
+	c.mustSteer("n2", api.Resume, api.SteerRequest{})
+	c.Eventually("the recovery is reported", func() error {
+		_, err := c.past("n2", events.RecoveryVerified)
+		return err
+	})
 }

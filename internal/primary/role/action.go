@@ -38,7 +38,8 @@ const (
 	ReadSessions Kind = "list the client sessions"
 	// EndMigrations ends the sessions on the own server whose schema change waits for confirmation.
 	EndMigrations Kind = "terminate the sessions of unconfirmed migrations"
-	// Fence disables the subscriptions in Links, once they have applied what they have received.
+	// Fence disables the subscriptions in Links, once they have applied what they have received. Outside a
+	// takeover, Node is their provider.
 	Fence Kind = "disable the subscriptions to a lost node"
 	// AwaitApplied waits until the Subscribers have applied what Nodes had committed when the wait began.
 	AwaitApplied Kind = "wait for replication"
