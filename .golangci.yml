@@ -519,6 +519,7 @@ linters:
             - "!**/internal/lab/app/*.go"
             - "!**/internal/lab/oneserver/*.go"
             - "!**/internal/lab/roaming/*.go"
+            - "!**/internal/lab/wallets/*.go"
             - "!**/chaos/snapshot/*.go"
             - "!**/internal/lab/chaoslab/*.go"
           deny:
@@ -597,7 +598,7 @@ linters:
         text: version is a global variable
       # Servers for tests and the demo: another user must reach their files.
       # wiretest writes a protocol for tests.
-      - path: (internal/(lab/(app|oneserver|roaming|localpg|localcluster|localnet|chaoslab)|command/demo)|postgres/spock/wire/wiretest)/
+      - path: (internal/(lab/(app|oneserver|roaming|wallets|localpg|localcluster|localnet|chaoslab)|command/demo)|postgres/spock/wire/wiretest)/
         linters: [gosec]
         text: G(115|122|301|302|306|404)
 

@@ -19,6 +19,7 @@ func sections() []section {
 	return []section{
 		{"overlaps", func(r Result) bool { return strings.HasPrefix(r.Name, "overlap-") }, overlapRuns},
 		{"roaming", func(r Result) bool { return strings.HasPrefix(r.Name, "roaming-") }, roamingRuns},
+		{"wallets", func(r Result) bool { return strings.HasPrefix(r.Name, "wallets-") }, walletRuns},
 		{"quorum", func(r Result) bool { return r.Commit == "quorum" }, quorumRuns},
 		{"deploys", func(r Result) bool { return r.DDLTriggers && r.Writers == "" }, deployRuns},
 		{"chaos", func(Result) bool { return true }, Markdown},
@@ -103,5 +104,24 @@ func roamingRuns(all []Result) string {
 		quorum := howMany(runs, func(r Result) bool { return r.Commit == "quorum" })
 		median, worst := int(percentile(times, 50)), int(slices.Max(times))
 		return []int{quorum, acknowledged, fewest, handovers, moves, median, worst, howMany(runs, needsPerson)}
+	})
+}
+
+func walletRuns(all []Result) string {
+	titles := []string{
+		"with a lost slot", "with migrations", "writes acknowledged", "of these, never left a lost node",
+		"right", "undecided rows",
+	}
+	return byNodes(all, titles, func(runs []Result) []int {
+		var acknowledged, unsent int
+		for _, r := range runs {
+			acknowledged += r.Acknowledged
+			unsent += r.Unsent
+		}
+		slots := howMany(runs, func(r Result) bool { return slices.Contains(r.Faults, "slot_drop") })
+		migrated := howMany(runs, func(r Result) bool { return slices.Contains(r.Faults, "deploy") })
+		passed := slices.DeleteFunc(slices.Clone(runs), Result.Failed)
+		undecided := howMany(passed, needsPerson)
+		return []int{slots, migrated, acknowledged, unsent, len(passed) - undecided, undecided}
 	})
 }

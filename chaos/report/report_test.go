@@ -204,3 +204,23 @@ func TestRoamingTable(t *testing.T) {
 		t.Errorf("%v\n%s", err, got)
 	}
 }
+
+func TestWalletsTable(t *testing.T) {
+	const marks = "<!-- wallets: written by make chaos-docs -->\n<!-- wallets: end -->\n"
+	document := filepath.Join(t.TempDir(), "chaos.md")
+	if err := os.WriteFile(document, []byte(marks), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	undecided := []string{check.RowsUndecided}
+	if err := report.Rewrite(document, []report.Result{
+		{Name: "wallets-1", Nodes: 3, Faults: []string{"slot_drop"}, Acknowledged: 300, NeedsPerson: undecided},
+		{Name: "wallets-5", Nodes: 3, Faults: []string{"deploy", "deploy"}, Acknowledged: 200, Unsent: 4},
+		{Name: "wallets-7", Nodes: 3, NeedsPerson: undecided, Violations: []check.Violation{{Checker: "balance"}}},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	got, err := os.ReadFile(document)
+	if err != nil || !strings.Contains(string(got), "| 3 | 3 | 1 | 1 | 500 | 4 | 1 | 1 | 0 | 1 |\n") {
+		t.Errorf("%v\n%s", err, got)
+	}
+}

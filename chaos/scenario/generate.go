@@ -75,6 +75,8 @@ func (d Drawing) Draw(seed uint64) *Scenario {
 		g.stall(s)
 	case d.Roaming:
 		g.roam(s)
+	case d.HandsOff && d.Engine == fault.Spock:
+		g.wallets(s)
 	case d.HandsOff:
 		s.Name = fmt.Sprintf("hands-off-%d", seed)
 		g.everyday(s)

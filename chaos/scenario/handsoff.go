@@ -41,8 +41,11 @@ func (g *draw) slowLink() {
 }
 
 func (s *Scenario) checkHandsOff() (errs []error) {
-	if s.HandsOff && (s.Engine != "" || s.Verify || s.HealLinks || s.Readmit || s.Workload.None || len(s.Expect.Lost) > 0) {
-		errs = append(errs, fmt.Errorf("hands_off %t: leave out engine, verify, heal_links, readmit, workload.none and expect.lost", s.HandsOff))
+	if s.HandsOff && s.Engine == fault.Spock {
+		return s.checkWallets()
+	}
+	if s.HandsOff && (s.Verify || s.HealLinks || s.Readmit || s.Workload.None || len(s.Expect.Lost) > 0) {
+		errs = append(errs, fmt.Errorf("hands_off %t: leave out verify, heal_links, readmit, workload.none and expect.lost", s.HandsOff))
 	}
 	if s.Rivals && !s.HandsOff {
 		errs = append(errs, fmt.Errorf("rivals %t: add hands_off: true", s.Rivals))

@@ -41,6 +41,7 @@ type Scenario struct {
 	HealLinks bool `yaml:"heal_links,omitempty"`
 	// HandsOff gives the agents of a local cluster that profile, and adds an application that writes the
 	// same rows on all nodes. With Rivals it also creates duplicates that only a person can settle.
+	// On Spock the application changes delta-apply balances, and there are no other clients.
 	HandsOff bool `yaml:"hands_off,omitempty"`
 	Rivals   bool `yaml:"rivals,omitempty"`
 	// Primary gives the agents that profile too, and replaces all other clients by an application that writes only

@@ -15,6 +15,7 @@ import (
 	"healer/internal/lab/app"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/wallets"
 )
 
 const (
@@ -48,6 +49,11 @@ func (r *run) awaitTriggers(ctx context.Context) error {
 // startApp starts the application of a hands-off run.
 func (r *run) startApp(ctx context.Context) (err error) {
 	if !r.s.HandsOff {
+		return nil
+	}
+	if hasWallets(r.s) {
+		o := wallets.Options{Nodes: r.nodes(), Lost: r.s.Expect.Lost, Seed: r.s.Seed, Start: r.out.Run.Start}
+		r.wallets = wallets.Start(context.WithoutCancel(ctx), o)
 		return nil
 	}
 	r.app, err = app.Start(context.WithoutCancel(ctx), app.Options{Nodes: r.nodes(), Seed: r.s.Seed, Start: r.out.Run.Start, Rivals: r.s.Rivals})

@@ -21,6 +21,7 @@ import (
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/oneserver"
 	"healer/internal/lab/roaming"
+	"healer/internal/lab/wallets"
 )
 
 // Outcome is the result of a run.
@@ -42,6 +43,9 @@ type Outcome struct {
 	// roamed is what the roaming clients did, healthyAfter the time from the last fault to health under their load.
 	roamed       roaming.History
 	healthyAfter time.Duration
+	// wallets is what the clients of a hands-off run on Spock did, verdict how that was judged.
+	wallets wallets.History
+	verdict wallets.Verdict
 	// before and after are what the agents used.
 	before, after []history.Usage
 }
@@ -91,6 +95,8 @@ type run struct {
 	followers *oneserver.App
 	// roamers are those of one with Roaming.
 	roamers *roaming.App
+	// wallets takes the place of app on Spock.
+	wallets *wallets.App
 }
 
 func (r *run) run(ctx context.Context) (err error) {
@@ -128,7 +134,7 @@ func (r *run) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, r.end(context.WithoutCancel(ctx))) }()
 	stopAsking := r.askAgents(ctx)
 	defer stopAsking()
-	if !r.s.Roaming { // whose clients need no primary
+	if !r.s.Roaming && r.wallets == nil { // whose clients need no primary
 		defer r.watchPrimaries(ctx)()
 	}
 	r.line.run(ctx, r.s.Schedule, vain)
@@ -158,6 +164,12 @@ func (r *run) run(ctx context.Context) (err error) {
 
 // world returns the cluster, with its clients if it has some.
 func (r *run) world() fault.World {
+	if r.wallets != nil {
+		return struct {
+			fault.World
+			*wallets.App
+		}{r.lab, r.wallets}
+	}
 	if r.work == nil {
 		return r.lab
 	}
@@ -179,9 +191,11 @@ func (r *run) prepare(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.lim.Settle)
 	defer cancel()
 	mesh := r.lab.Mesh()
-	for _, n := range mesh.Names() {
-		if err := mesh.Exec(ctx, n, workload.Revert); err != nil {
-			return err
+	if !hasWallets(r.s) { // whose cluster is new, and would replicate the DDL
+		for _, n := range mesh.Names() {
+			if err := mesh.Exec(ctx, n, workload.Revert); err != nil {
+				return err
+			}
 		}
 	}
 	if err := localcluster.Await(ctx, r.telling(r.lab.Healthy)); err != nil {
@@ -190,18 +204,8 @@ func (r *run) prepare(ctx context.Context) error {
 	if err := errors.Join(r.lab.WaitStandbys(ctx), r.awaitTriggers(ctx)); err != nil {
 		return err
 	}
-	tables := append(workload.Tables(mesh.Names()...), workload.Namespace+".purchase", workload.Namespace+".line")
-	if r.s.Primary { // its cluster is new, and only the primary may be written
-		if err := r.follow(ctx); err != nil {
-			return err
-		}
-	} else if err := mesh.Exec(ctx, mesh.Names()[0], "truncate "+strings.Join(tables, ", ")); err != nil {
+	if err := r.stock(ctx); err != nil {
 		return err
-	}
-	if r.s.HandsOff {
-		if err := mesh.Exec(ctx, mesh.Names()[0], app.Stock()); err != nil {
-			return err
-		}
 	}
 	if err := mesh.WaitCaughtUp(ctx); err != nil {
 		return err
@@ -219,6 +223,23 @@ func (r *run) prepare(ctx context.Context) error {
 		r.past[e.ID] = true
 	}
 	return err
+}
+
+// stock leaves the tables as the clients expect them.
+func (r *run) stock(ctx context.Context) error {
+	mesh := r.lab.Mesh()
+	first := mesh.Names()[0]
+	switch {
+	case r.s.Primary: // its cluster is new, and only the primary may be written
+		return r.follow(ctx)
+	case hasWallets(r.s):
+		return mesh.Exec(ctx, first, wallets.Stock())
+	}
+	tables := append(workload.Tables(mesh.Names()...), workload.Namespace+".purchase", workload.Namespace+".line")
+	if err := mesh.Exec(ctx, first, "truncate "+strings.Join(tables, ", ")); err != nil || !r.s.HandsOff {
+		return err
+	}
+	return mesh.Exec(ctx, first, app.Stock())
 }
 
 // write starts the clients.
@@ -261,6 +282,9 @@ func (r *run) stopWriting(ctx context.Context) {
 	if r.roamers != nil {
 		r.roamers.Stop()
 	}
+	if r.wallets != nil {
+		r.wallets.Stop()
+	}
 	if r.work == nil {
 		return
 	}
@@ -285,6 +309,7 @@ const releaseTime = 5 * time.Second
 func (r *run) judge(ctx context.Context) error {
 	r.stopWriting(ctx)
 	r.converge(ctx)
+	r.judgeWallets(ctx)
 	stopped := time.Now()
 	if err := r.settled(ctx); err != nil {
 		if ctx.Err() != nil {

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"healer/chaos/check"
@@ -23,6 +24,7 @@ import (
 	"healer/internal/lab/chaoslab"
 	"healer/internal/lab/oneserver"
 	"healer/internal/lab/roaming"
+	"healer/internal/lab/wallets"
 )
 
 // Options say how many runs to make, and which.
@@ -133,7 +135,7 @@ type labCache struct {
 	lab    *chaoslab.Lab
 	remove func()            // nil when there is no directory
 	like   scenario.Scenario // whose cluster it is
-	used   bool              // by an application whose tables are not emptied
+	used   bool              // by an application whose tables are not emptied, or by a node that stayed lost
 }
 
 func (k *labCache) close() {
@@ -181,7 +183,9 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 	if s.Verify || s.HealLinks {
 		schema = append(schema, fault.DriftSchema()...)
 	}
-	if s.HandsOff {
+	if hasWallets(s) {
+		schema = append(schema, wallets.Schema()...)
+	} else if s.HandsOff {
 		schema = append(schema, app.Schema()...)
 	}
 	if s.Primary {
@@ -270,7 +274,7 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 		if err != nil {
 			return Outcome{}, report.Result{}, err
 		}
-		k.used = handsOff(s)
+		k.used = handsOff(s) || len(s.Expect.Lost) > 0
 		out, err := Run(ctx, l, s, k.o.Limits, func(format string, args ...any) {
 			fmt.Fprintf(k.o.Out, "  "+format+"\n", args...)
 		})
@@ -299,6 +303,10 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 			line.HealthyMS = out.healthyAfter.Milliseconds()
 			line.Rebuilt = rebuilt(out.Run.Events)
 		}
+		if hasWallets(s) {
+			line.Transactions = len(out.wallets.Transactions)
+			line.Acknowledged, line.Unsent = out.verdict.Acknowledged, out.verdict.Unsent
+		}
 		for _, n := range l.Mesh().Nodes() {
 			line.Majors = append(line.Majors, n.Major())
 		}
@@ -314,9 +322,6 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 		line.Violations = append(line.Violations, out.Violations...)
 		if err != nil {
 			line.Trouble = err.Error()
-		}
-		if len(s.Expect.Lost) > 0 {
-			k.close() // a node that stayed lost may never be readmitted
 		}
 		return out, line, nil
 	}
@@ -338,7 +343,11 @@ func keep(dir string, s *scenario.Scenario, out Outcome, line report.Result, l *
 	}
 	errs := []error{write(filepath.Join(dir, "scenario.yaml"), s)}
 	files := map[string]any{"run.json": out.Run, "result.json": line}
-	if s.HandsOff {
+	if hasWallets(s) {
+		files["application.json"] = out.wallets
+		wrong := strings.Join(out.verdict.Wrong, "\n") + "\n"
+		errs = append(errs, os.WriteFile(filepath.Join(dir, "wrong.txt"), []byte(wrong), 0o600))
+	} else if s.HandsOff {
 		files["application.json"] = out.app
 	}
 	if s.Primary {

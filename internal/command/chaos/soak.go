@@ -97,7 +97,8 @@ Exit codes: 0 no violation; 1 a run could not be carried out or checked; 2 a vio
 	fl.BoolVar(&f.verify, "verify", f.verify, "agents compare rows all the time, and find those that are changed silently")
 	fl.BoolVar(&f.stalls, "stalls", f.stalls, "in each run a link between live nodes stops: by a duplicate key, lost slot, cut route, hung walsender, lock or refused login")
 	fl.BoolVar(&f.failovers, "failovers", f.failovers, "in each run a lagging standby is promoted or a backup restored, under clients with serial and foreign keys")
-	fl.BoolVar(&f.handsOff, "hands-off", f.handsOff, "agents have that profile, and an application updates, upserts and creates the same rows on all nodes")
+	fl.BoolVar(&f.handsOff, "hands-off", f.handsOff, "agents have that profile, and an application updates, upserts and creates the same rows on all nodes; "+
+		"on Spock, delta-apply balances")
 	fl.BoolVar(&f.deploys, "deploys", f.deploys, "as --hands-off, and the application's releases migrate one node around the faults, with ddl_triggers")
 	fl.BoolVar(&f.primary, "primary", f.primary, "clients write only through HAProxy's port of the primary, and must see one server while the role moves")
 	fl.BoolVar(&f.roaming, "roaming", f.roaming,
@@ -171,9 +172,13 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 		errs = append(errs, errors.New("--stalls cannot be used with --failovers, --plot, --verify or --engine: it injects its own kind of faults, and needs PostgreSQL's built-in replication"))
 	}
 	d.HandsOff, d.Deploys = f.handsOff || f.deploys, f.deploys
-	if d.HandsOff && (f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {
-		errs = append(errs, errors.New("--hands-off and --deploys cannot be used with --stalls, --failovers, --plot, --verify or --engine: "+
-			"they choose their own faults, and need PostgreSQL's built-in replication"))
+	if d.HandsOff && slices.Contains([]bool{f.stalls, f.failovers, f.verify, f.plot != ""}, true) {
+		errs = append(errs, errors.New("--hands-off and --deploys cannot be used with --stalls, --failovers, --plot "+
+			"or --verify: they choose their own faults"))
+	}
+	if f.deploys && d.Engine != "" {
+		errs = append(errs, errors.New("--deploys cannot be used with --engine spock: "+
+			"use --hands-off, which includes migrations there"))
 	}
 	d.Primary = f.primary
 	if d.Primary && (d.HandsOff || f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 
 	"healer/chaos/report"
 	"healer/internal/lab/bench/bench"
@@ -36,7 +37,9 @@ func run(_ context.Context, args []string, out io.Writer) error {
 		return errors.New("no results: name files of JSON lines, as healer chaos soak -o json prints them")
 	}
 	// Runs that have a table of their own are not plotted.
-	plotted := slices.DeleteFunc(slices.Clone(all), func(r report.Result) bool { return r.Commit != "" || r.DDLTriggers })
+	plotted := slices.DeleteFunc(slices.Clone(all), func(r report.Result) bool {
+		return r.Commit != "" || r.DDLTriggers || strings.HasPrefix(r.Name, "wallets-")
+	})
 	if *svg != "" && len(plotted) > 0 {
 		if err := os.WriteFile(*svg, report.SVG(plotted), 0o600); err != nil {
 			return err

@@ -1,0 +1,133 @@
+package soak
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"healer/api"
+	"healer/chaos/check"
+	"healer/chaos/fault"
+	"healer/chaos/history"
+	"healer/chaos/scenario"
+	"healer/internal/lab/wallets"
+)
+
+// staysRight is how long the wallets must be right on a cluster at rest: a repair may still be on its way.
+const staysRight = 3 * time.Second
+
+// errUndecided means that the cluster does not come to rest because of rows that it reports as undecided.
+var errUndecided = errors.New("the status reports undecided rows")
+
+// hasWallets reports whether a scenario's application is that of package wallets.
+func hasWallets(s *scenario.Scenario) bool { return s.HandsOff && s.Engine == fault.Spock }
+
+// finding is the gist of one look at the statuses and the wallets.
+type finding struct{ rests, undecided, right bool }
+
+// final reports whether a run ends with a finding that has lasted so long.
+func (f finding) final(lasted time.Duration) bool {
+	if f.rests && f.right {
+		return lasted > staysRight
+	}
+	return (f.rests || f.undecided) && lasted > secondThoughts
+}
+
+// judgeWallets waits until the agents have had their last word, or the time is up. Nobody helps them.
+func (r *run) judgeWallets(ctx context.Context) {
+	if r.wallets == nil {
+		return
+	}
+	var last finding
+	var unrest error
+	changed := time.Now()
+	_ = r.poll(ctx, changed.Add(r.lim.Settle), func(ctx context.Context) error { // the last look counts in any case
+		unrest = r.lookAtWallets(ctx)
+		v := r.out.verdict
+		now := finding{rests: unrest == nil, undecided: errors.Is(unrest, errUndecided), right: len(v.Violations) == 0}
+		if now != last {
+			last, changed = now, time.Now()
+		}
+		if now.final(time.Since(changed)) {
+			return nil
+		}
+		return fmt.Errorf("%d rows are wrong; %w", len(v.Wrong), cmp.Or(unrest, errors.New("the cluster is at rest")))
+	})
+	r.out.status = r.statusText(ctx)
+	switch {
+	case last.undecided:
+		r.out.Run.NeedsPerson = []string{check.RowsUndecided}
+	case !last.rests:
+		r.out.Run.NeedsPerson = check.NeedsPerson(r.hub.all())
+		r.violate("settled", "%s after the last write: %v", r.lim.Settle, unrest)
+	case !last.right:
+		r.violate("unreported", "%d rows are wrong, and no status says so", len(r.out.verdict.Wrong))
+	}
+	r.out.Violations = append(r.out.Violations, r.out.verdict.Violations...)
+}
+
+// lookAtWallets judges the wallets as they are now, and returns why the cluster is not at rest.
+func (r *run) lookAtWallets(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.lim.Patience)
+	defer cancel()
+	unrest := r.survivorsRest(ctx)
+	var inDoubt []string
+	if errors.Is(unrest, errUndecided) {
+		inDoubt = exposed(r.line.faults())
+	}
+	r.out.wallets, err = r.wallets.Read(ctx)
+	r.out.verdict = wallets.Judge(r.out.wallets, inDoubt)
+	return cmp.Or(err, unrest)
+}
+
+// survivorsRest returns nil if the cluster is healthy, or if all that it reports is due to the nodes that stay lost.
+func (r *run) survivorsRest(ctx context.Context) error {
+	var unrest error
+	failures := check.NeedsPerson(r.hub.all())
+	for _, node := range r.survivors() {
+		s, err := r.lab.Cluster().Status(ctx, node)
+		if err != nil {
+			return err
+		}
+		if reportsUndecided(s, failures) {
+			return fmt.Errorf("%w: %v", errUndecided, s.Reasons)
+		}
+		if s.Current != nil || !onlyMisses(s, r.s.Expect.Lost) {
+			unrest = fmt.Errorf("the agent of %s: the cluster is %s: %v", node, s.State, s.Reasons)
+		}
+	}
+	return cmp.Or(unrest, r.concluded(ctx))
+}
+
+func onlyMisses(s api.Status, lost []string) bool {
+	return !slices.ContainsFunc(api.Explain(s), func(why api.Reason) bool {
+		node, absent := strings.CutPrefix(why.Cause, "absent/")
+		return !absent || !slices.Contains(lost, node)
+	})
+}
+
+// reportsUndecided also takes the codes of the failed plans, of which a status has only the text.
+func reportsUndecided(s api.Status, failures []string) bool {
+	return slices.ContainsFunc(api.Explain(s), func(why api.Reason) bool {
+		if strings.HasPrefix(why.Cause, "plan/") {
+			return slices.Contains(failures, check.RowsUndecided)
+		}
+		return strings.HasPrefix(why.Cause, check.RowsUndecided)
+	})
+}
+
+// exposed returns the nodes on which Spock alone would leave wrong balances: it repeats transactions after a crash,
+// and misses those of a lost slot.
+func exposed(faults []history.FaultRecord) (nodes []string) {
+	for _, f := range faults {
+		nodes = append(nodes, f.Lost...)
+		if _, subscriber, ok := strings.Cut(f.Target, ">"); ok && f.Kind == string(fault.SlotDrop) {
+			nodes = append(nodes, subscriber)
+		}
+	}
+	return nodes
+}

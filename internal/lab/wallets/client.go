@@ -1,0 +1,101 @@
+package wallets
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"healer/chaos/workload"
+)
+
+const (
+	// pace is the mean pause between two turns of a client.
+	pace = 200 * time.Millisecond
+	// turnLimit is how long a client waits for its server.
+	turnLimit = 10 * time.Second
+)
+
+// client writes on one node whenever that lets it. It asks no agent.
+type client struct {
+	app  *App
+	node workload.Node
+	dice *rand.Rand
+	conn *pgx.Conn
+}
+
+func (c *client) run(ctx context.Context) {
+	lasting := context.WithoutCancel(ctx) // the outcome of an interrupted turn would be unknown
+	defer c.hangUp(lasting)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pace/2 + time.Duration(c.dice.Int64N(int64(pace)))):
+			if c.turn(lasting) != nil {
+				c.hangUp(lasting)
+			}
+		}
+	}
+}
+
+func (c *client) hangUp(ctx context.Context) {
+	if c.conn == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, pace)
+	defer cancel()
+	_ = c.conn.Close(ctx) // the socket is closed in any case
+	c.conn = nil
+}
+
+// turn makes one transaction. It may use any wallet that its node has, also one that others still lack.
+func (c *client) turn(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, turnLimit)
+	defer cancel()
+	if c.conn == nil {
+		c.conn, err = c.node.On.Connect(ctx)
+		if err != nil {
+			return err
+		}
+	}
+	const look = `select array(select id from wallets.wallet order by id),
+		array(select id from wallets.ledger where node = any($1))`
+	var wallets, arrived []int
+	if err := c.conn.QueryRow(ctx, look, c.app.opts.Lost).Scan(&wallets, &arrived); err != nil {
+		return err
+	}
+	c.app.witness(c.node.Name, arrived)
+	t := c.app.newTransaction(c.node.Name)
+	t.Amounts = c.draw(t.ID, wallets)
+	return c.app.transact(ctx, c.conn, t, t.statements())
+}
+
+// draw opens a new wallet, deposits or transfers.
+func (c *client) draw(newWallet int, wallets []int) map[int]int {
+	amount := 1 + c.dice.IntN(999)
+	order := c.dice.Perm(len(wallets))
+	switch percent := c.dice.IntN(100); {
+	case percent < 3 || len(wallets) < 2:
+		return map[int]int{newWallet: amount}
+	case percent < 50:
+		return map[int]int{wallets[order[0]]: amount}
+	}
+	return map[int]int{wallets[order[0]]: -amount, wallets[order[1]]: amount}
+}
+
+// statements lock the wallets in order, so that clients and apply workers do not deadlock.
+func (t Transaction) statements() (all []string) {
+	for _, id := range slices.Sorted(maps.Keys(t.Amounts)) {
+		format := `update wallets.wallet set balance = balance + %d where id = %d`
+		if id == t.ID {
+			format = `insert into wallets.wallet (balance, id) values (%d, %d)`
+		}
+		all = append(all, fmt.Sprintf(format, t.Amounts[id], id))
+	}
+	return all
+}
