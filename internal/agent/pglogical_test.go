@@ -6,7 +6,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
+	"healer/config"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
@@ -103,4 +105,83 @@ func TestPglogicalComparesRows(t *testing.T) {
 			compares(t, localpg.Pglogical)
 		})
 	}
+}
+
+const customers = "SELECT string_agg(name, ' ' ORDER BY id) FROM customer"
+
+// withCustomers is a mesh of pglogical that resolves conflicts in this way, and whose agents repair rows.
+func withCustomers(t *testing.T, resolution string) *cluster {
+	t.Helper()
+	c := newCluster(t, localpg.Options{
+		Engine: localpg.Pglogical, Conf: map[string]string{"pglogical.conflict_resolution": resolution},
+		Schema: []string{"CREATE TABLE customer (id serial PRIMARY KEY, name text)"},
+	}, nil)
+	c.cfg.Profile = config.HandsOff
+	c.cfg.Verification = config.Verification{
+		Mode: config.VerifyContinuously, Repair: config.RepairRows, Interval: time.Second, MaxRowsPerSecond: 2000,
+	}
+	c.startAll()
+	for _, n := range c.Mesh.Names() {
+		c.historyHolds(n, 0, 16)
+	}
+	return c
+}
+
+// crossing runs a statement on n1 and then one on n2, before either has the other's. n3 gets the second first.
+func (c *cluster) crossing(onN1, onN2 string) {
+	c.Helper()
+	c.CaughtUp()
+	for _, l := range [][2]string{{"n1", "n2"}, {"n1", "n3"}, {"n2", "n1"}} {
+		c.Mesh.Link(l[0], l[1]).Cut()
+	}
+	c.Exec("n1", onN1)
+	c.Exec("n2", onN2)
+	c.CaughtUp("n2", "n3")
+	c.Must(c.Mesh.Heal())
+	c.CaughtUp()
+}
+
+// Two customers with one number both stay, while two updates of one customer are repaired.
+func TestPglogicalKeepsRecordsWithOneNumber(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	for resolution, want := range map[string][2]string{"apply_remote": {"bob", "ann"}, "keep_local": {"ann", "bob"}} {
+		t.Run(resolution, func(t *testing.T) {
+			t.Parallel()
+			c := withCustomers(t, resolution)
+			c.crossing("INSERT INTO customer (name) VALUES ('ann')", "INSERT INTO customer (name) VALUES ('bob')")
+			c.statusHas("shared_sequence")
+			c.Exec("n1", "INSERT INTO customer (name) VALUES ('cy')")
+			c.crossing("UPDATE customer SET name = 'early' WHERE id = 2", "UPDATE customer SET name = 'late' WHERE id = 2")
+			c.selects(customers, want[0]+" late", "n1")
+			c.selects(customers, want[1]+" late", "n2")
+		})
+	}
+}
+
+// All nodes have the write that the operator wants to win, so the later one is not put back.
+func TestPglogicalLetsTheFirstUpdateWin(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := withCustomers(t, "first_update_wins")
+	c.crossing("INSERT INTO customer VALUES (2, 'first')", "INSERT INTO customer VALUES (2, 'second')")
+	c.passesRounds("n2", 4)
+	c.selects(customers, "first")
+}
+
+// A repaired row has another replication origin, so the only writer's next UPDATE would be a conflict.
+func TestPglogicalIsNotStoppedByARepair(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := withCustomers(t, "error")
+	c.Exec("n3", `CREATE FUNCTION skip() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NULL; END $$;
+		CREATE TRIGGER skip BEFORE UPDATE ON customer FOR EACH ROW
+			WHEN (NEW.name = 'skipped' AND inet_client_port() IS NULL) EXECUTE FUNCTION skip();
+		ALTER TABLE customer ENABLE REPLICA TRIGGER skip`)
+	c.Exec("n1", "INSERT INTO customer VALUES (1, 'new')")
+	c.Exec("n1", "UPDATE customer SET name = 'skipped'")
+	c.statusHas("public.customer(id=1)")
+	c.passesRounds("n1", 2)
+	c.Exec("n1", "UPDATE customer SET name = 'last'")
+	c.selects(customers, "last")
 }

@@ -30,6 +30,9 @@ func (s Situation) precedences() (out []Precedence) {
 			continue
 		}
 		for _, p := range v.Log.Order {
+			if p.ByInsert && v.Upserts { // what looks like an UPDATE may be a concurrent INSERT
+				continue
+			}
 			// If the origin is among the compared nodes, its own WAL is better evidence than ByInsert.
 			if !p.ByInsert || !slices.Contains(s.Names, p.Later.Author) && s.onlyRow(p.Earlier) {
 				out = append(out, p)
@@ -105,14 +108,14 @@ func (r Resolution) inOrder(s Situation, c claim) claim {
 
 // Disputed reports whether the WAL of all nodes must be read even though the timestamps give a verdict. That is needed if a
 // losing write may have followed the winner, or may belong to a different row. Neither is possible if a node that had the
-// losing write now has the winner.
+// losing write now has the winner, unless its apply workers upsert.
 func (r Resolution) Disputed(s Situation) bool {
 	if s.dictated() || Equal(s.Versions) {
 		return false
 	}
 	d := r.onEvidence(s)
 	numbered := slices.ContainsFunc(s.Versions, func(v Version) bool { return v.Sequence != "" })
-	if d.Reason.Undecided() {
+	if d.Reason.Undecided() || s.MayHideRecords() {
 		return numbered
 	}
 	return slices.ContainsFunc(d.Losers, func(i int) bool {

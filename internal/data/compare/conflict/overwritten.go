@@ -11,6 +11,9 @@ import (
 // must show that all nodes mean the same row, and that no write followed this one, as a write from a node with a slow clock
 // may have.
 func (s Situation) Overwritten(write keyset.Stamp) bool {
+	if len(s.upsertedNumbers()) > 0 {
+		return false
+	}
 	doubtful := func(v Version) bool { return !v.known() || !write.After(v.Stamp) || !v.walSince(v.Stamp.At) }
 	missed := func(v Version) bool {
 		return slices.ContainsFunc(s.Versions, v.missedInsertOf) || v.Log == nil || !slices.Contains(v.Log.Writers, write.Author)

@@ -31,10 +31,13 @@ const (
 // SharedNumber looks for two versions that are really different rows with the same number.
 func (s Situation) SharedNumber() (SharedNumber, bool) {
 	var found []SharedNumber
+	if !Equal(s.Versions) {
+		found = s.upsertedNumbers()
+	}
 	for i, a := range s.Versions {
 		for j, b := range s.Versions {
 			if sequence := max(a.Sequence, b.Sequence); sequence != "" && s.insertedApart(i, j) {
-				found = append(found, SharedNumber{sequence, [2]string{min(s.Names[i], s.Names[j]), max(s.Names[i], s.Names[j])}})
+				found = append(found, sharedBy(sequence, s.Names[i], s.Names[j]))
 			}
 		}
 	}
@@ -42,6 +45,10 @@ func (s Situation) SharedNumber() (SharedNumber, bool) {
 		return SharedNumber{}, false
 	}
 	return slices.MinFunc(found, func(a, b SharedNumber) int { return slices.Compare(a.Nodes[:], b.Nodes[:]) }), true
+}
+
+func sharedBy(sequence, a, b string) SharedNumber {
+	return SharedNumber{sequence, [2]string{min(a, b), max(a, b)}}
 }
 
 // insertedApart reports whether node i inserted its row without knowing of the row on node j.

@@ -43,6 +43,9 @@ type Version struct {
 	// the sequence can also have produced that number with its current increment and offset.
 	Sequence string
 	InSeries bool
+	// Upserts is set if the node's apply workers do not stop at an INSERT whose key is in use. pglogical and Spock drop
+	// it, or write it as an UPDATE. Repaired is set if the WAL shows a repair of the row since it got its key.
+	Upserts, Repaired bool
 	// Orphan is set if the node lacks a parent of the row, and no row there references it. See OverridesDeletion.
 	Orphan bool
 }

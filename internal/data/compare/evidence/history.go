@@ -98,6 +98,8 @@ type change struct {
 	// unsent is the same as write.unsent. original is set if a client inserted the row, and the WAL shows no other row with
 	// its key.
 	unsent, original bool
+	// repaired is set if this change, or an earlier one since the row got its key, was a repair.
+	repaired bool
 }
 
 // NewHistory returns a History of the WAL that open reads. connect opens a session on the same node. byColumn lists the tables
@@ -223,7 +225,7 @@ func (h *History) changed(v *conflict.Version, c change, since int64) {
 		v.Rewritten, v.Partial = by.At != cmp.Or(v.RewrittenAt, v.Stamp.At), c.partial
 		v.Dating, v.Stamp = conflict.Exact, by
 	}
-	v.LogSince = since
+	v.LogSince, v.Repaired = since, c.repaired
 	if (v.Present || c.deleted) && c.born != 0 && !v.Loaded {
 		v.Inserted, v.Moved, v.Reinserted = keyset.Stamp{At: c.born, Author: h.authors[c.bornBy]}, c.moved, c.reborn
 	}

@@ -41,6 +41,7 @@ func (c change) write() write { return write{c.at, c.author, c.unsent} }
 func (r *reader) record(t *tableHistory, row uint64, c change) {
 	before, known := t.last[row]
 	c.unsent = r.unsent
+	c.repaired = r.repair || before.repaired && !c.inserted
 	if c.inserted {
 		c.original = !c.unsent && !c.reborn && !t.gaps
 	} else {

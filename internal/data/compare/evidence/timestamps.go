@@ -48,6 +48,10 @@ const serverSQL = `SELECT s.next, EXISTS (SELECT FROM pg_extension WHERE extname
 	WHERE c.roident = 0), 0)
 FROM (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS next) s`
 
+// upsertsSQL selects whether pglogical or Spock replicates to the database; see conflict.Version.Upserts.
+const upsertsSQL = `SELECT EXISTS (SELECT FROM pg_extension WHERE extname IN ('spock', 'pglogical'))
+	AND NOT EXISTS (SELECT FROM pg_subscription_rel)`
+
 // floor is a transaction up to which rows may have been stored by a rewrite, restore or load instead of a real write.
 type floor struct{ kind, xid, at int64 }
 
@@ -59,6 +63,7 @@ type catalogs struct {
 	// Transactions without a timestamp are older than all that have one, so they committed before first.
 	next, first int64
 	remoteDDL   bool
+	upserts     bool
 	sequences   []sequence
 }
 
@@ -78,6 +83,7 @@ func (n Node) CheckTimestamps(ctx context.Context, columns []schema.KeyColumn, k
 			continue
 		}
 		c.checkTimestamp(v)
+		v.Upserts = c.upserts
 		if columns != nil {
 			noteSequence(c.sequences, columns, keys[i], v)
 		}
@@ -97,8 +103,10 @@ func (n Node) readCatalogs(ctx context.Context, versions []*conflict.Version) (c
 	got, err := db.AskAll(ctx, n.Conn,
 		db.Statement{SQL: floorsSQL, Params: tables},
 		db.Statement{SQL: serverSQL, Params: [][]byte{fmt.Append(nil, timeless)}},
-		db.Statement{SQL: sequencesSQL, Params: tables})
+		db.Statement{SQL: sequencesSQL, Params: tables},
+		db.Statement{SQL: upsertsSQL})
 	if err == nil {
+		c.upserts = db.IsTrue(got[3][0][0])
 		c.sequences, err = parseSequences(got[2])
 	}
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
 	"healer/internal/data/repair/repairs/permit"
@@ -64,6 +65,10 @@ func (v *Verifier) restore(ctx context.Context, on sessions, all []contested) (f
 }
 
 func (v *Verifier) restoreRows(ctx context.Context, on sessions, rows contested) error {
+	resolution, err := v.o.Mesh.Engine.Conflicts(ctx, v.o.Node)
+	if err != nil || conflict.Resolution(resolution) == conflict.FirstUpdateWins { // the older write was meant to win
+		return err
+	}
 	spec, began := v.replicated.specs[rows.Table], time.Now()
 	set := only(rows.RowSet, func(key keyset.Key) bool { return rows.overwritten[key.ID()] != 0 })
 	set.Columns = spec.Columns

@@ -27,6 +27,7 @@ type Engine interface {
 	Sending(ctx context.Context, node string) (publications []string, err error)
 	Written(ctx context.Context, node string, publications []string) (engine.Format, error)
 	Storages(ctx context.Context, node string) (map[string]engine.Storage, error)
+	Conflicts(ctx context.Context, nodes ...string) (string, error)
 	FlushedLSN(ctx context.Context, node string) (topology.LSN, error)
 }
 

@@ -48,6 +48,8 @@ func (s simStore) Subscribed(_ context.Context, node, _ string) (out []engine.Re
 	return out, nil, nil
 }
 
+func (simStore) Conflicts(context.Context, ...string) (string, error) { return "", nil }
+
 func (simStore) Storages(context.Context, string) (map[string]engine.Storage, error) { return nil, nil }
 
 func (s simStore) ObserveAll(context.Context, ...string) topology.Observation {

@@ -67,6 +67,9 @@ func (r *Repair) Admit(ctx context.Context, what gate.Intent) error {
 		req.Mesh = r.gate.engine.ObserveAll(ctx)
 		req.Shapes, err = r.gate.shapes(ctx, req)
 	}
+	if err == nil && req.Work == permit.Drift {
+		req.WorkersStop, err = r.gate.workersStop(ctx, req)
+	}
 	if err := cmp.Or(ctx.Err(), err); err != nil {
 		return err
 	}
@@ -77,6 +80,20 @@ func (r *Repair) Admit(ctx context.Context, what gate.Intent) error {
 		return refusal
 	}
 	return nil
+}
+
+// workersStop reads permit.Request.WorkersStop.
+func (g *Gate) workersStop(ctx context.Context, req permit.Request) (bool, error) {
+	for _, name := range req.Nodes {
+		if n, _ := req.Mesh.Node(name); n.Engine == "" || !n.Reachable {
+			continue
+		}
+		resolution, err := g.engine.Conflicts(ctx, name)
+		if err != nil || resolution == string(config.StopAtConflict) {
+			return true, err
+		}
+	}
+	return false, nil
 }
 
 // admitAutomatic adds the operators' orders and the size of the repair to the request.

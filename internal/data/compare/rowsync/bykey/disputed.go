@@ -19,6 +19,9 @@ func (v *Verifier) stillDisputed(ctx context.Context, t *Compared, all []*Suspec
 	}
 	winners := make([]keyset.Stamp, len(all))
 	for i, s := range all {
+		if v.Situation(s).MayHideRecords() {
+			return all, nil
+		}
 		d := v.decide(s)
 		if d.Reason.Undecided() || s.Touch.LostClash != nil || !s.writtenAmongReplicas() {
 			return all, nil // the histories are read anyway

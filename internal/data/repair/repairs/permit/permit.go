@@ -42,6 +42,7 @@ const (
 	CodePaused      = "paused"
 	CodeMaintenance = "maintenance"
 	CodeHeld        = "repair_held"
+	CodeStops       = "conflict_stopped"
 )
 
 // CodeChanging is the code of the refusal to repair a table whose values may mean different things on the nodes.
@@ -78,6 +79,8 @@ type Request struct {
 	Shapes []Shape
 	// Nodes are the nodes that the repair writes to.
 	Nodes []string
+	// WorkersStop is set if their apply workers fail at a row that another replication origin wrote last, as a repair's.
+	WorkersStop bool
 	// Replaces is how many rows are to be overwritten or deleted now, Replaced how many were before.
 	Replaces, Replaced int64
 	// TableRows is the table's row count, which need not be counted beyond Needs. Percent is the share of rows that may be
@@ -138,6 +141,9 @@ func (r Request) forbidden() *topology.Fault {
 		return refusal(CodeObserve, "healer verify --repair --dry-run shows what a repair would do", "agents repair no rows, because they run in mode observe")
 	case r.Work != Drift && (r.Work != Unblock || r.Begun):
 		return nil
+	case r.WorkersStop:
+		return refusal(CodeStops, "set pglogical.conflict_resolution to last_update_wins on all nodes",
+			"agents repair no rows while pglogical.conflict_resolution is error: the next UPDATE would stop the link")
 	case slices.Contains(r.Orders.Paused, ""):
 		return refusal(CodePaused, "healer resume", "no rows are repaired while healing is paused")
 	}
@@ -159,5 +165,5 @@ func refusal(code, hint, format string, args ...any) *topology.Fault {
 // Withheld reports whether err only says that operators do not allow the repair now, or that it has to wait for a migration.
 func Withheld(err error) bool {
 	f, ok := errors.AsType[*topology.Fault](err)
-	return ok && slices.Contains([]string{CodeObserve, CodePaused, CodeMaintenance, CodeHeld, CodeChanging}, f.Code)
+	return ok && slices.Contains([]string{CodeObserve, CodePaused, CodeMaintenance, CodeHeld, CodeStops, CodeChanging}, f.Code)
 }
