@@ -43,9 +43,8 @@ func assessRecovery(s Status) (out []Reason) {
 	default:
 		out = append(out, degraded(absence(c.Node), "%s: %s %s is running", c.Node, c.Kind, c.ID))
 	}
-	// An earlier failure does not matter any more while a later recovery runs, or when
-	// the node is part of the mesh again.
-	if l := s.Last; l != nil && s.Current == nil && !takesPart(s, l.Node) {
+	// An earlier failure does not matter any more while a later recovery runs.
+	if l := s.Last; l != nil && s.Current == nil && outstanding(s, *l) {
 		switch l.State {
 		case RecoveryFailed:
 			out = append(out, critical("plan/"+l.Node, "%s: %s %s failed: %s", l.Node, l.Kind, l.ID, l.Error).remedy(l.Hint))
@@ -62,6 +61,13 @@ func assessRecovery(s Status) (out []Reason) {
 		}
 	}
 	return out
+}
+
+// outstanding reports whether a plan's work is still to be done: its node is not part of the mesh again or, after a
+// rejoin, has rows left to compare.
+func outstanding(s Status, r Recovery) bool {
+	uncompared := slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Name == r.Node && len(n.Uncompared) > 0 })
+	return !takesPart(s, r.Node) || r.Kind == "rejoin" && uncompared
 }
 
 // obstructedLong is how long it is no matter that something is in the way of the comparison.

@@ -149,14 +149,17 @@ func (r *run) announceEnd(o Outcome, cause error) {
 	}
 }
 
-// announceEqual publishes the result of a recovery that found nothing missing once it had disabled the survivors' subscriptions
-// to the lost node, or nobody to compare with.
+// announceEqual publishes the result of a recovery that found nothing missing, or nobody to compare with. A run that
+// found all its fences in place is silent, because another run may have replayed a gap, and reported that.
 func (r *run) announceEqual(o Outcome) {
-	fenced := len(o.Steps) == 1 && o.Steps[0].Step.Kind == planner.StepObserve // see Plan.Confirming
+	fences := map[StepState]bool{}
 	for _, s := range o.Steps {
-		fenced = fenced || (s.Step.Kind == planner.StepFence && s.State == StepDone)
+		if s.Step.Kind == planner.StepFence {
+			fences[s.State] = true
+		}
 	}
-	if len(o.Plan.Lanes) > 0 || (!fenced && len(o.Plan.Uncompared) == 0) {
+	late := fences[StepAlready] && !fences[StepDone]
+	if len(o.Plan.Lanes) > 0 || late && len(o.Plan.Uncompared) == 0 {
 		return
 	}
 	r.announceResult(events.Verified{

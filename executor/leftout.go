@@ -38,6 +38,20 @@ func failedLaggard(o StepOutcome) events.LeftOut {
 	return l
 }
 
+// unrepaired lists the laggards as left out if the step verify has left rows to a later comparison.
+func unrepaired(p planner.Plan, verify StepOutcome) (left []events.LeftOut) {
+	if verify.Figures["unrepaired"] == 0 {
+		return nil
+	}
+	for _, l := range p.Lanes {
+		left = append(left, events.LeftOut{
+			Node: l.Target, Reason: "rows_differ", Why: verify.Evidence,
+			Remedy: "healer verify --repair --dry-run --between " + strings.Join(p.Survivors, ","),
+		})
+	}
+	return left
+}
+
 // Unverified returns an error that names the nodes a recovery has left out; nil when there
 // are none.
 func Unverified(left []events.LeftOut) error {

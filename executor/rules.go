@@ -49,6 +49,9 @@ func (r rules) actsOn(p planner.Plan, s planner.Step) []string {
 		p.Kind == planner.Schema && s.Node == p.Node {
 		out = append(out, p.Survivors...)
 	}
+	if s.Kind == planner.StepDrain { // it may wait for a stopped link, which must not hold up another node's recovery
+		out = append(out, p.Readers...)
+	}
 	if r.needsNode && s.Kind != planner.StepRelease {
 		out = append(out, p.Node)
 	}

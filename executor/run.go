@@ -36,7 +36,7 @@ type run struct {
 	// busy are the ids of running steps.
 	busy   map[string]bool
 	rounds int
-	// failed are the laggards whose replay has failed.
+	// failed are the laggards whose replay has failed, or whose rows still differ.
 	failed []events.LeftOut
 	// left is the result of leftOut; nil before its first call.
 	left []events.LeftOut
@@ -186,6 +186,7 @@ func (r *run) finish(o StepOutcome) {
 	case o.State.ok() && o.Step.Kind == planner.StepObserve:
 		r.adoptNewPlan()
 	case o.State.ok() && o.Step.Kind == planner.StepVerify:
+		r.failed = append(r.failed, unrepaired(r.plan, o)...)
 		r.announceVerified()
 	case !o.State.ok() && o.Step.Target != "" && o.Step.Kind != planner.StepRelease:
 		r.failed = append(r.failed, failedLaggard(o))

@@ -27,6 +27,11 @@ func (a Attempts) Due(plan string, now time.Time) bool { return !now.Before(a[pl
 // Failing reports whether the last run of the plan did not succeed.
 func (a Attempts) Failing(plan string) bool { return a[plan].Pause > 0 }
 
+// stuck reports whether the plan is in a long back-off: it needs an operator, or has failed many times.
+func (a Attempts) stuck(plan string, now time.Time) bool {
+	return a[plan].Pause >= laterFirst && !a.Due(plan, now)
+}
+
 // Failed records that a run of the plan did not succeed.
 func (a Attempts) Failed(plan string, soon bool, now time.Time) {
 	first, limit := laterFirst, laterLimit

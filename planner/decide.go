@@ -97,6 +97,7 @@ func (w World) orderedTriggers() []Trigger {
 func (w World) decide(t Trigger, acts bool) Case {
 	c := Case{Trigger: w.Notes.complete(t, w.HoldDown, w.Now)}
 	c.Trigger.Next = w.Next()
+	c.Trigger.stuck = t.Kind == Rejoin && w.recoveryStuck(t)
 	left := ""
 	if acts && slices.Contains(w.Orders.Cancelled, t.Node) {
 		c.Release, left = leftovers(c.Trigger, w.Observation)
@@ -134,6 +135,13 @@ func (w World) decide(t Trigger, acts bool) Case {
 	return c
 }
 
+// recoveryStuck reports whether a returned node need not wait for its recovery. The return has lifted the back-off, so
+// the recovery has had one more attempt, in which it has seen what operators did and checked what a killed run left.
+func (w World) recoveryStuck(t Trigger) bool {
+	t.Kind = Recovery
+	return w.Notes.Attempts.stuck(t.PlanID(w.Observation.Cluster), w.Now)
+}
+
 // recoverFirst replaces a rejoin with the recovery that it is waiting for. If the tables read for that recovery show that it
 // can never succeed, the rejoin is decided again with those tables: the returned node may have to send the transactions itself.
 func (w World) recoverFirst(rejoin Case, acts bool) Case {
@@ -156,6 +164,9 @@ func (w World) recoverFirst(rejoin Case, acts bool) Case {
 // does (Plan.Shape), but a plan that has begun is finished even if that has changed.
 func (w World) plan(t Trigger, acts bool) (Plan, *Refusal, Reading) {
 	pol := w.Orders.For(t.Node, w.Observation)
+	if t.Kind == Rejoin { // an open gap exempts only the recovery from a pause
+		pol.Paused = w.Orders.pauses(t.Node)
+	}
 	p, refusal, read := w.consider(t, pol, acts)
 	if read != "" || refusal == nil || refusal.Reason != ModeAdvises {
 		return p, refusal, read

@@ -42,7 +42,7 @@ func parseWorld(t *testing.T, d *datadriven.TestData) planner.World {
 			w.Orders.Cancelled = a.Vals
 		case "readmit":
 			w.Orders.Policy.Readmit = true
-		case "approved", "stopped": // see orderReadmission
+		case "approved", "stopped", "stuck": // see orderReadmission and withStuckRecoveries
 		case "checked": // node, then "sound", "lacking" or the nodes that were not asked
 			checked = a.Vals
 		case "reads":
@@ -65,6 +65,9 @@ func parseWorld(t *testing.T, d *datadriven.TestData) planner.World {
 	if checked != nil {
 		withProof(w, checked[0], checked[1:])
 	}
+	if d.HasArg("stuck") {
+		w = withStuckRecoveries(w)
+	}
 	inspected := w.Observation // only a reading shows the tables
 	w.Observation.Nodes = slices.Clone(inspected.Nodes)
 	for i := range w.Observation.Nodes {
@@ -74,6 +77,16 @@ func parseWorld(t *testing.T, d *datadriven.TestData) planner.World {
 		w.Seen = answered(w, inspected)
 	}
 	return orderReadmission(w, d)
+}
+
+// withStuckRecoveries lets each recovery have just failed for a reason that needs an operator.
+func withStuckRecoveries(w planner.World) planner.World {
+	w.Notes = planner.Notes{Lost: w.Lost(), Attempts: planner.Attempts{}}
+	for _, t := range w.Triggers() {
+		t.Kind = planner.Recovery
+		w.Notes.Attempts.Failed(t.PlanID("app"), false, w.Now)
+	}
+	return w
 }
 
 // orderReadmission approves the readmission that the world has, or lets it have stopped for a person.

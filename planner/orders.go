@@ -30,10 +30,13 @@ type Orders struct {
 // one that commits wait for.
 func (o Orders) For(node string, obs topology.Observation) Policy {
 	pol := o.Policy
-	paused := slices.Contains(o.Paused, "") || slices.Contains(o.Paused, node)
-	pol.Paused = paused && !begun(obs, node, false) && !holdsUpCommits(obs, node)
+	pol.Paused = o.pauses(node) && !begun(obs, node, false) && !holdsUpCommits(obs, node)
 	pol.Cancelled = slices.Contains(o.Cancelled, node)
 	return pol
+}
+
+func (o Orders) pauses(node string) bool {
+	return slices.Contains(o.Paused, "") || slices.Contains(o.Paused, node)
 }
 
 // holdsUpCommits reports whether nodes that confirm each other's commits are fenced off from a lost node at different LSNs. During

@@ -41,6 +41,9 @@ type Trigger struct {
 	Links topology.Flows
 	// Schema is the work, for a trigger of kind Schema.
 	Schema *SchemaWork
+
+	// stuck is set for a rejoin if the node's recovery has failed since its return.
+	stuck bool
 }
 
 // Sighting is what was first read from a returned node, such as the end of its WAL, while a particular fence was in place. It is

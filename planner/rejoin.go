@@ -17,6 +17,7 @@ import (
 //   - None is enabled unless the node continues the same WAL that the survivors were reading: the same system identifier, no
 //     timeline switch below what they have applied, and none of that lost.
 //   - The rows that a gap touched are compared before the node sends newer changes, provided that a recovery can do so.
+//     Otherwise the node sends the rest of the gap itself, and all rows are compared afterwards.
 func makeRejoin(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, *Refusal) {
 	if slices.Contains(t.Lost, t.Node) {
 		return p, refuse(NodeLost, t.Node, "healer status", "%s is still considered failed", t.Node).wait(true)
@@ -61,7 +62,7 @@ func makeRejoin(p Plan, t Trigger, obs topology.Observation, pol Policy) (Plan, 
 		func() *Refusal { return sameNode(server, t, fenced, read) },
 		func() *Refusal { return sameHistory(server, t.Memory, fenced, p.Watermark) },
 		func() *Refusal { return checkSlots(server, fenced, t.Sighted) },
-		func() *Refusal { return checkRecoveryFinished(p, t, obs, pol, read, fenced) },
+		func() *Refusal { return unlessStuck(checkRecoveryFinished(p, t, obs, pol, read, fenced), t, read) },
 	}
 	for _, check := range checks {
 		if refusal := check(); refusal != nil {
@@ -326,6 +327,35 @@ func checkRecoveryFinished(p Plan, t Trigger, obs topology.Observation, pol Poli
 	return refuse(RecoveryUnfinished, p.Node, "healer status shows what the recovery is waiting for", "%s", why).wait(!final)
 }
 
+// unlessStuck lifts the refusal of an intact node whose recovery cannot finish. Each laggard's progress says what was
+// replayed, so its subscription can deliver the rest. One that was enabled by hand has to be fenced again first.
+func unlessStuck(unfinished *Refusal, t Trigger, read []topology.NodeState) *Refusal {
+	if unfinished == nil || unfinished.Wait && !t.stuck {
+		return unfinished
+	}
+	for _, n := range read {
+		sub, _ := n.From(t.Node)
+		fenced := hasFence(n, t.Node, sub.Name) && !sub.Enabled
+		if hasGap(n, t.Node) && !fenced {
+			return unfinished
+		}
+	}
+	return nil
+}
+
+// abandonGaps adds the steps that end a stuck recovery, and returns those that must precede the step unfence.
+func (p *Plan) abandonGaps(fenced []survivor, checked string) []string {
+	steps := []string{checked}
+	for _, s := range fenced {
+		if hasGap(s.NodeState, p.Node) {
+			steps = append(steps, p.add(StepRelease, s.Name, s.Name, []string{checked},
+				fmt.Sprintf("the recovery of %s cannot finish on %s", p.Node, s.Name),
+				fmt.Sprintf("the recovery is given up: %s sends the rest itself, and all rows will be compared", p.Node)))
+		}
+	}
+	return steps
+}
+
 // rejoinSteps lists the steps of a rejoin that was not refused.
 func rejoinSteps(p Plan, server topology.NodeState, fenced []survivor, rel []released) Plan {
 	var done []string
@@ -333,8 +363,9 @@ func rejoinSteps(p Plan, server topology.NodeState, fenced []survivor, rel []rel
 		checked := p.add(StepCheck, p.Node, "", nil,
 			p.Node+" appears to be the server that the other nodes were replicating from",
 			p.Node+" is the same server, its WAL continues from what the other nodes have applied, and its slots still retain the rest")
+		prepared := p.abandonGaps(fenced, checked)
 		for _, s := range fenced {
-			opened := p.add(StepUnfence, s.Name, "", []string{checked},
+			opened := p.add(StepUnfence, s.Name, "", prepared,
 				fmt.Sprintf("Healer has disabled the subscription of %s to %s", s.Name, p.Node),
 				fmt.Sprintf("%s replicates from %s again, and the subscription is no longer recorded as disabled", s.Name, p.Node))
 			done = append(done, opened)

@@ -31,7 +31,9 @@ func recoverySteps(p Plan, all []survivor, rel []released) Plan {
 			fmt.Sprintf("%s may still be applying transactions that it received from %s", s.Name, p.Node),
 			fmt.Sprintf("everything received is applied, and subscription %s is disabled by Healer", s.sub.Name)))
 	}
-	observed := p.observeStep(fences)
+	observed := p.add(StepObserve, "", "", fences,
+		"no surviving node applies further transactions from the failed node",
+		"the highest applied LSN, the source node and the missing transactions are final")
 	subscribed := map[string]string{}
 	var lanes []string
 	for _, l := range p.Lanes {
@@ -53,18 +55,6 @@ func recoverySteps(p Plan, all []survivor, rel []released) Plan {
 		before, then := releaseText(p, r)
 		p.add(StepRelease, r.node, r.target, after, before, then)
 	}
-	return p
-}
-
-func (p *Plan) observeStep(after []string) string {
-	return p.add(StepObserve, "", "", after,
-		"no surviving node applies further transactions from the failed node",
-		"the highest applied LSN, the source node and the missing transactions are final")
-}
-
-// Confirming turns a recovery that has nothing to do into one that observes the survivors, and so reports its outcome.
-func (p Plan) Confirming() Plan {
-	p.observeStep(nil)
 	return p
 }
 

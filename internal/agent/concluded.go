@@ -15,8 +15,60 @@ import (
 type conclusions struct {
 	mu   sync.Mutex
 	last map[string]events.Event
-	// fenced has the lost writers that this agent has fenced outside a recovery.
-	fenced sync.Map
+}
+
+// concluding publishes the events of this agent's runs, and notes their results, which the stream may bring much later.
+type concluding struct {
+	events.Publisher
+	conclusions *conclusions
+}
+
+// Publish implements events.Publisher.
+func (c concluding) Publish(e events.Event) error {
+	c.conclusions.take(e)
+	return c.Publisher.Publish(e)
+}
+
+func (c *conclusions) has(recovery string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, known := c.last[recovery]
+	return known
+}
+
+// witnessed has the nodes that this agent has seen in the mesh, and without a gap since. Whoever replays a gap reports
+// the recovery, and a loss from before the agent's start is not reported again.
+type witnessed map[string]bool
+
+func (seen witnessed) note(w planner.World) {
+	for _, n := range w.Observation.Nodes {
+		if w.Readable() && takesPart(w, n.Name) {
+			seen[n.Name] = true
+		}
+		for _, gap := range n.Gaps {
+			delete(seen, gap.Origin)
+		}
+	}
+}
+
+// conclude sees to it that a recovery with nothing left to do has reported its true outcome, whoever has fenced the
+// node. If there is no report, it returns a case that observes the survivors, and so makes one.
+func (s *scheduler) conclude(w planner.World, c planner.Case) planner.Case {
+	p := c.Plan
+	if !slices.ContainsFunc(p.Survivors, w.ComparisonPending) || len(p.LeftOut) > 0 {
+		s.history.correctConclusion(p)
+	}
+	if s.history.conclusions.has(p.ID) || !w.Fenced(p.Node) {
+		delete(s.witnessed, p.Node)
+	}
+	c.Run = s.witnessed[p.Node] && w.Notes.Attempts.Due(p.ID, w.Now)
+	if c.Run {
+		c.Plan.Steps = []planner.Step{{
+			ID: planner.StepID(p.ID, planner.StepObserve, "", ""), Kind: planner.StepObserve,
+			Before: "the subscriptions to the failed node are disabled", Then: "no surviving node lacks a transaction",
+		}}
+	}
+	return c
 }
 
 // take remembers a recovery.verified or recovery.incomplete event as the latest result of its recovery. It ignores other events.
@@ -30,28 +82,6 @@ func (c *conclusions) take(e events.Event) {
 		c.last = map[string]events.Event{}
 	}
 	c.last[e.Recovery] = e
-}
-
-// ran notes a run that has done more than to look, and so publishes its own outcome. Its event may arrive much later.
-func (c *conclusions) ran(node string, steps []executor.StepOutcome) {
-	for _, s := range steps {
-		if s.State == executor.StepDone && s.Step.Kind != planner.StepObserve {
-			c.fenced.Delete(node)
-		}
-	}
-}
-
-// unreported reports, once, whether a recovery has nothing to do only because the role was quicker. Operators still
-// expect its events.
-func (c *conclusions) unreported(p planner.Plan) bool {
-	if p.Kind != planner.Recovery {
-		return false
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	_, fenced := c.fenced.LoadAndDelete(p.Node)
-	_, reported := c.last[p.ID]
-	return fenced && !reported
 }
 
 // outdated returns a recovery's last event if p, a plan with nothing left to do, shows that the event is no longer true:
@@ -76,9 +106,6 @@ func (c *conclusions) outdated(p planner.Plan) (last events.Event, ok bool) {
 
 // correctConclusion publishes the correct outcome of a recovery whose last event is outdated.
 func (h *history) correctConclusion(p planner.Plan) {
-	if p.Kind != planner.Recovery {
-		return
-	}
 	if last, ok := h.conclusions.outdated(p); ok {
 		e, err := executor.Settled(h.node, time.Now(), p, last)
 		h.reporter.publish(e, err)

@@ -78,7 +78,7 @@ func (h *history) ended(r api.Recovery) {
 	if !schedule.OfNode(planner.Kind(r.Kind)) {
 		return // the status shows these as link states and refusals
 	}
-	if r.State == api.RecoveryVerified && (r.Kind == string(planner.Rejoin) || r.Kind != string(planner.Recovery) && !h.unfinished(r.Node)) {
+	if r.State == api.RecoveryVerified && r.Kind != string(planner.Recovery) && !h.unfinished(r.Node) {
 		return // the node's state shows this; keep showing the earlier recovery
 	}
 	if h.latest == nil || !r.Started.Before(h.latest.Started) {

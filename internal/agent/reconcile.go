@@ -36,8 +36,9 @@ type scheduler struct {
 	runEnv       workflow.Env
 	replacedRows string
 
-	// notes and uncompared are used only by the reconcile loop, and relayTotals only by the relay loop.
+	// notes, witnessed and uncompared are used only by the reconcile loop, and relayTotals only by the relay loop.
 	notes       planner.Notes
+	witnessed   witnessed
 	uncompared  uncomparedRows
 	relayTotals map[planner.Direction]*relayTotal
 
@@ -92,6 +93,7 @@ func (s *scheduler) pass(ctx context.Context, glance bool) (w planner.World) {
 		return w
 	}
 	s.observer.learn(w)
+	s.witnessed.note(w)
 	w.Memory, w.Notes, w.Orders.Retry = s.observer.memory.nodes(s.cfg.Names()), s.notes, s.retryNow.Swap(false)
 	s.table.Inform(&w)
 	d := s.decide(ctx, &w)
@@ -184,11 +186,8 @@ func (s *scheduler) handle(ctx context.Context, w planner.World, c planner.Case)
 	if !s.bar(ctx, w, c) {
 		return false // the node must be barred before any subscription to it is disabled
 	}
-	if c.Refusal == nil && c.Plan.Empty() {
-		s.history.correctConclusion(c.Plan)
-		if s.history.conclusions.unreported(c.Plan) {
-			c.Plan, c.Run = c.Plan.Confirming(), true
-		}
+	if c.Refusal == nil && c.Plan.Empty() && c.Plan.Kind == planner.Recovery {
+		c = s.conclude(w, c)
 	}
 	switch {
 	case c.Run:

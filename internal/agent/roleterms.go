@@ -33,9 +33,6 @@ func (r *roleDriver) onMesh(ctx context.Context, a role.Action, res *role.Result
 	case role.RecordTerm:
 		err = recordTerm(ctx, r.servers[a.Node], a.Term)
 	case role.Fence:
-		if a.Node != "" {
-			r.jobs().history.conclusions.fenced.Store(a.Node, true)
-		}
 		err = parallel.Each(a.Links, func(_ int, l primary.Link) error { return r.fence(ctx, l) })
 	case role.AwaitApplied:
 		err = r.engine.Barrier(ctx, pairsOf(a.Nodes, a.Subscribers))

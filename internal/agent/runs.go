@@ -33,9 +33,13 @@ var errSuspended = errors.New("the node was not added back to the cluster, becau
 func (s *scheduler) runForNode(ctx context.Context, obs topology.Observation, c planner.Case) {
 	job := s.job(c.Trigger, c.Plan, obs)
 	job.Next, job.Earlier = s.next, s.uncompared.take(c.Plan)
-	outcome := s.execute(ctx, job)
-	s.uncompared.keep(c.Plan, outcome)
-	s.history.conclusions.ran(c.Plan.Node, outcome.Steps)
+	if c.Plan.Kind == planner.Recovery {
+		var end func()
+		watch := stallWatch{node: c.Plan.Node, since: time.Now()}
+		ctx, end = executor.UntilLost(ctx, activePause, func() error { return watch.check(s.observer.last()) })
+		defer end()
+	}
+	s.uncompared.keep(c.Plan, s.execute(ctx, job))
 }
 
 // job wraps a plan for workflow.Run. Its policy treats the plan as already started, so new orders only affect the next run.
@@ -101,6 +105,9 @@ func (s *scheduler) execute(ctx context.Context, job workflow.Job) workflow.Outc
 	s.history.running(&api.Recovery{ID: p.ID, Kind: string(p.Kind), Node: p.Node, State: api.RecoveryRunning, Source: p.Source, Started: time.Now()})
 	job.Blocked = func(r *planner.Refusal) { s.refuse(p, r) }
 	out := workflow.Run(ctx, s.runEnv, job)
+	if errors.Is(out.Err, errStalled) { // the long back-off gives the rejoin its turn
+		out.State, out.Replan = executor.Failed, false
+	}
 	s.history.running(nil)
 	s.table.Ended(p, out.Outcome, time.Now())
 	if r, ok := recoveryOf(p, out.Outcome); ok {

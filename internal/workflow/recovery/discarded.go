@@ -9,6 +9,7 @@ import (
 
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/keyset"
+	"healer/internal/mesh"
 	"healer/internal/subtables"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
@@ -53,13 +54,16 @@ func (r *Run) repairDiscarded(ctx context.Context, p planner.Plan, touched []*ke
 		}
 		since.Pass(found)
 	}
+	if r.unrepaired != nil { // a row that stays missing makes Spock discard each further UPDATE
+		return transactions, repaired, nil
+	}
 	return transactions, repaired, &topology.Fault{
 		Class: topology.Transient, Code: "rows_differ", Hint: "on all nodes: ALTER SYSTEM SET spock.exception_behaviour = 'sub_disable'; SELECT pg_reload_conf()",
 		Err: fmt.Errorf("the recovery cannot finish, because Spock keeps discarding transactions that the surviving nodes replicate to each other (%d so far): change its exception behaviour", transactions),
 	}
 }
 
-// compareDiscarded compares and repairs the rows of the discarded transactions. If it had to skip a table, the transactions
+// compareDiscarded compares and repairs the rows of the discarded transactions. If a table is left, the transactions
 // stay unresolved, so that they are still reported.
 func (r *Run) compareDiscarded(ctx context.Context, p planner.Plan, nodes []string, found []subtables.Discarded) (repaired int64, _ error) {
 	g, err := r.Comparable(nodes)
@@ -74,16 +78,25 @@ func (r *Run) compareDiscarded(ctx context.Context, p planner.Plan, nodes []stri
 	switch bad, class := step.Differing(report); {
 	case err != nil:
 		err = postgres.Wrap("", err)
-	case report.Undecided > 0:
-		err = report.UndecidedRows("")
+	case bad != "" && class == topology.Permanent:
+		err = r.postponeDiscarded(ctx, p, g, res)
 	case bad != "":
-		err = &topology.Fault{
-			Class: class, Code: "rows_differ", Hint: "spock.exception_log lists the changes; " +
-				"healer verify --repair --dry-run shows the rows; make them equal on the surviving nodes, and the recovery continues",
-			Err: fmt.Errorf("cannot repair all rows changed by the transactions that Spock discarded on the surviving nodes: %s", bad),
-		}
+		err = topology.Faultf(class, "rows_differ",
+			"cannot compare the rows changed by the transactions that Spock discarded on the surviving nodes: %s", bad)
 	case len(res.Skipped) == 0:
 		err = subtables.Resolve(ctx, r.engine, found)
 	}
 	return report.Repaired, err
+}
+
+func (r *Run) postponeDiscarded(ctx context.Context, p planner.Plan, g *mesh.Group, res rowsync.Outcome) error {
+	tables, err := g.Tables(ctx)
+	if err != nil {
+		return err
+	}
+	names := make([]topology.TableName, len(tables))
+	for i, t := range tables {
+		names[i] = t.Name
+	}
+	return r.postponeDiffering(ctx, p, names, res)
 }

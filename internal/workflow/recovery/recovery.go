@@ -62,6 +62,8 @@ type Run struct {
 	comparing sync.Mutex
 	// unblocking is held while touched keys are read to unblock workers.
 	unblocking sync.Mutex
+	// unrepaired is the first reason why the step verify has left rows different.
+	unrepaired error
 
 	mu       sync.Mutex
 	laggards map[string]*gap.Laggard

@@ -138,7 +138,7 @@ func TestRowsCarriedAreOwed(t *testing.T) {
 	}
 }
 
-// Nothing shows which survivor is right about a row. That stops a recovery, unless the lost node has converted the table.
+// Nothing shows which survivor is right about a row. That leaves a recovery incomplete, unless the lost node has converted the table.
 func TestUnconvertedRowsWaitForTheLostNode(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -146,16 +146,19 @@ func TestUnconvertedRowsWaitForTheLostNode(t *testing.T) {
 	r := newRun(ctx, l, "n1")
 	defer func() { l.Must(r.Close(ctx)) }()
 	p := planner.Plan{Cluster: "app", Kind: planner.Recovery, Node: "n1", Survivors: []string{"n2", "n3"}}
-	touched := keyset.New()
-	touched.Table(topology.TableName{Schema: "public", Name: "t"}, []string{"id"})
-	found := rowsync.Outcome{Undecided: rowsync.Found{Count: 1}, Report: rowsync.Report{Undecided: 1, Tables: []rowsync.Table{{Table: "public.t", Undecided: 1}}}}
-	if err := r.postponeUnconverted(ctx, p, []*keyset.Touched{touched}, found); !postgres.Is(err, bykey.RowsUndecided) {
-		t.Fatalf("without a conversion: %v", err)
-	}
+	tables := []topology.TableName{{Schema: "public", Name: "t"}}
+	report := rowsync.Report{Undecided: 1, Tables: []rowsync.Table{{Table: "public.t", Differing: 1, Undecided: 1}}}
+	found := rowsync.Outcome{Undecided: rowsync.Found{Count: 1}, Report: report}
 	conversion := mark.Schema{Peer: "n1", Author: "n1", Table: pgtest.Value[uint32](l.Lab, "n3", "SELECT 't'::regclass::oid"), Column: 2}
 	l.Exec("n3", "SELECT pg_replication_origin_create("+postgres.Literal(conversion.Name("app"))+")")
-	l.Must(r.postponeUnconverted(ctx, p, []*keyset.Touched{touched}, found))
+	l.Must(r.postponeDiffering(ctx, p, tables, found))
+	l.Must(r.unrepaired)
 	if len(l.Engine.Observe(ctx, "n2").OwedTo("n1")) != 1 {
 		t.Error("the table is not marked for a comparison with n1")
+	}
+	l.Exec("n3", "SELECT pg_replication_origin_drop("+postgres.Literal(conversion.Name("app"))+")")
+	l.Must(r.postponeDiffering(ctx, p, tables, found))
+	if !postgres.Is(r.unrepaired, bykey.RowsUndecided) {
+		t.Errorf("without a conversion: %v", r.unrepaired)
 	}
 }

@@ -8,10 +8,9 @@ import (
 
 	"healer/executor"
 	"healer/internal/concurrent/parallel"
+	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync"
-	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
-	"healer/internal/data/repair/repairs"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"
@@ -41,6 +40,7 @@ func (r *Run) applyVerify(ctx context.Context, p planner.Plan, _ planner.Step) (
 		}
 		return executor.Result{Evidence: fmt.Sprintf("every surviving node is at %s and %s", p.Watermark, evidence)}, nil
 	}
+	r.unrepaired = nil
 	report, err := r.compare(ctx, p, touched)
 	r.noteCompared(append(touched, r.waiter.Removed()...))
 	r.mu.Lock()
@@ -53,21 +53,21 @@ func (r *Run) applyVerify(ctx context.Context, p planner.Plan, _ planner.Step) (
 	_, _ = r.waiter.ForgetRemoved() // they have been compared
 	evidence := fmt.Sprintf("every surviving node is at %s; %d touched rows compared on %d nodes, %d differed, %d repaired",
 		p.Watermark, report.Rows, len(r.trusted(p.Survivors)), report.Differing, report.Repaired)
-	if report.Postponed > 0 {
+	if report.Postponed > 0 && r.unrepaired == nil {
 		evidence += fmt.Sprintf("; %d still differ until %s is back, because the conversion of a column is waiting for that node", report.Postponed, p.Node)
 	}
 	discarded, repaired, err := r.repairDiscarded(ctx, p, touched)
 	if discarded > 0 {
 		evidence += fmt.Sprintf("; %d more rows repaired for %d transactions that Spock had discarded", repaired, discarded)
 	}
-	return executor.Result{
+	return r.withUnrepaired(executor.Result{
 		Evidence:  evidence,
 		Conflicts: &conflicts,
 		Figures: map[string]int64{
 			executor.FigureCompared: report.Rows,
 			executor.FigureRepaired: report.Repaired + repaired,
 		},
-	}, err
+	}), err
 }
 
 // atWatermark checks each survivor's progress on disk: laggards have their gap, and the others have not moved since their
@@ -138,34 +138,14 @@ func (r *Run) compareOnce(ctx context.Context, p planner.Plan, touched []*keyset
 			Barrier: func(ctx context.Context) error { return w.Run(ctx, step.Mutual(p.Survivors), touched) },
 		},
 	})
-	if err == nil && postgres.Is(res.Err(), bykey.RowsUndecided) && res.Differing.Count == 0 {
-		return res, r.postponeUnconverted(ctx, p, touched, res)
+	failure := postgres.Wrap("", cmp.Or(err, res.Err()))
+	switch {
+	case resolution == conflict.Stop: // the operator wants to see the rows before anything is repaired
+		return res, failure
+	case err == nil && res.Diverged():
+		return res, r.postponeDiffering(ctx, p, tablesOf(touched), res)
+	case refusedByServer(ctx, failure): // the later comparison takes the tables one by one
+		return res, r.postpone(ctx, p, failure, tablesOf(touched)...)
 	}
-	return res, postgres.Wrap("", cmp.Or(err, res.Err()))
-}
-
-// postponeUnconverted leaves undecided rows to the comparison after the lost node's return, if a conversion of their tables is waiting
-// for that node: only its WAL shows which rows are still to be converted. Any other undecided row is an error.
-func (r *Run) postponeUnconverted(ctx context.Context, p planner.Plan, touched []*keyset.Touched, res rowsync.Outcome) error {
-	var names []topology.TableName
-	for _, keys := range touched {
-		names = append(names, keys.Names()...)
-	}
-	for _, t := range res.Report.Tables {
-		if t.Undecided == 0 {
-			continue
-		}
-		at := slices.IndexFunc(names, func(name topology.TableName) bool { return name.String() == t.Table })
-		waits := at >= 0 && slices.ContainsFunc(p.Survivors, func(node string) bool {
-			shape, err := repairs.ReadShape(ctx, node, r.Servers[node], names[at])
-			return err == nil && slices.Contains(shape.Awaits, p.Node)
-		})
-		if !waits {
-			return res.Err()
-		}
-		if err := step.MarkUnsent(r.engine, p)(ctx, bykey.RowSet{Table: names[at], Whole: true}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return res, failure
 }

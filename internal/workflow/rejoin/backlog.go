@@ -102,11 +102,14 @@ func waitOnlyBarrier(g *mesh.Group) bykey.Barrier {
 // Tables that were added only because of a backlog may have rows that change too often to compare, since those writes replace
 // whatever the backlog left. They may also differ if they have no key, since such tables cannot be repaired.
 func comparisonDone(report rowsync.Report, named []rowsync.Spec) bool {
-	return !slices.ContainsFunc(report.Tables, func(t rowsync.Table) bool {
-		differs := t.Differing > t.Repaired || t.Unexplored > 0
-		if t.Problem != "" || differs && t.Method != rowsync.Multiset {
-			return true
-		}
-		return (differs || t.Unsettled > 0) && slices.ContainsFunc(named, func(s rowsync.Spec) bool { return s.Name.String() == t.Table })
-	})
+	return !slices.ContainsFunc(report.Tables, func(t rowsync.Table) bool { return !tableDone(t, named) })
+}
+
+func tableDone(t rowsync.Table, named []rowsync.Spec) bool {
+	differs := t.Differing > t.Repaired || t.Unexplored > 0
+	if t.Problem != "" || differs && t.Method != rowsync.Multiset {
+		return false
+	}
+	equal := !differs && t.Unsettled == 0
+	return equal || !slices.ContainsFunc(named, func(s rowsync.Spec) bool { return s.Name.String() == t.Table })
 }

@@ -35,12 +35,13 @@ func (r *Run) checkCompare(ctx context.Context, p planner.Plan, _ planner.Step) 
 	return true, "no comparison with " + p.Node + " is pending", nil
 }
 
-// applyCompare compares and repairs the rows that the marks name, on all participating nodes. Once the rows are equal, it
-// removes the marks for all those nodes. If the run is killed, the marks remain and the comparison is repeated.
+// applyCompare compares and repairs the rows that the marks name, on all participating nodes, and then removes the marks for
+// all those nodes. Rows that cannot be repaired get marks of their own. If the run is killed, the comparison is repeated.
 func (r *Run) applyCompare(ctx context.Context, p planner.Plan, _ planner.Step) (executor.Result, error) {
 	nodes := append([]string{p.Node}, p.Survivors...)
 	var c comparison
 	var found rowsync.Outcome
+	var restored bool
 	for again := true; again; {
 		var err error
 		if !c.all { // rows that were removed meanwhile have marks of their own: see waitOptions
@@ -49,7 +50,7 @@ func (r *Run) applyCompare(ctx context.Context, p planner.Plan, _ planner.Step) 
 				return executor.Result{}, err
 			}
 		}
-		found, err = r.compareAfterTerms(ctx, c)
+		found, restored, err = r.compareAfterTerms(ctx, c)
 		if err != nil {
 			return executor.Result{}, postgres.Wrap(p.Node, err)
 		}
@@ -66,13 +67,17 @@ func (r *Run) applyCompare(ctx context.Context, p planner.Plan, _ planner.Step) 
 	if err := step.StillCopying(found); err != nil { // that may take hours, and other plans must get their turn
 		return res, &topology.Fault{Class: topology.Conflict, Code: string(planner.ComparisonWaits), Err: err}
 	}
+	var unequal error
 	if !comparisonDone(found.Report, c.named) {
-		return res, unequalRows(p, found.Report)
+		unequal = unequalRows(p, found.Report)
+		if !restored || topology.ClassOf(unequal) == topology.Transient {
+			return res, unequal
+		}
 	}
-	if err := r.forgetMarks(ctx, nodes, c.group.Seen); err != nil {
+	if err := r.replaceMarks(ctx, p, c, unrepaired(found.Report, c)); err != nil {
 		return res, err
 	}
-	return res, r.forgetTails(ctx, nodes, c.group.Seen)
+	return res, cmp.Or(r.forgetTails(ctx, nodes, c.group.Seen), unequal)
 }
 
 // comparison describes the comparison that the marks in one observation require.
@@ -125,21 +130,6 @@ func (r *Run) comparison(ctx context.Context, p planner.Plan, nodes []string) (c
 	return c, err
 }
 
-// forgetMarks removes the marks that the observation has for any of the nodes.
-func (r *Run) forgetMarks(ctx context.Context, nodes []string, obs topology.Observation) error {
-	for _, n := range obs.Nodes {
-		for _, o := range n.Owed {
-			if !slices.Contains(nodes, o.Node) || !n.Reachable {
-				continue
-			}
-			if err := r.engine.ForgetMark(ctx, n.Name, o.Node, o.Mark); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
 // compared returns a phrase for the operator that names the tables, or the rows of tables, that were compared.
 func compared(specs []rowsync.Spec, all bool) string {
 	if all {
@@ -187,8 +177,7 @@ func (r *Run) checkCompared(ctx context.Context, nodes []string) error {
 	return nil
 }
 
-// unequalRows is the error if a comparison with a returned node could not make all rows equal: the
-// marks stay.
+// unequalRows is the error if a comparison with a returned node could not make all rows equal.
 func unequalRows(p planner.Plan, report rowsync.Report) error {
 	if report.Undecided > 0 {
 		return report.UndecidedRows("")
@@ -196,7 +185,7 @@ func unequalRows(p planner.Plan, report rowsync.Report) error {
 	bad, class := step.Differing(report)
 	return &topology.Fault{
 		Class: class, Code: "rows_differ", Node: p.Node,
-		Hint: "list them with healer verify --repair --dry-run, and make them equal by hand as in docs/troubleshooting.md#changing-a-row-on-one-node; the rejoin then continues",
+		Hint: "list them with healer verify --repair --dry-run, and make them equal by hand as in docs/troubleshooting.md#changing-a-row-on-one-node",
 		Err:  fmt.Errorf("some rows still differ between %s and the other nodes (%s): %s", p.Node, strings.Join(p.Survivors, ", "), bad),
 	}
 }

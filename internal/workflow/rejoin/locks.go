@@ -28,7 +28,7 @@ func (r *Run) blockRecoveries(ctx context.Context, p planner.Plan) error {
 		if err != nil {
 			return err
 		}
-		if _, marked := n.GapOf(p.Node); marked {
+		if _, marked := n.GapOf(p.Node); marked && !abandons(p, node) {
 			return &topology.Fault{
 				Class: topology.Conflict, Code: string(planner.RecoveryUnfinished), Node: node,
 				Hint: "nothing to do: the agents finish the recovery first, and then the rejoin",

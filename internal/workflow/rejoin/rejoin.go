@@ -71,7 +71,7 @@ func (r *Run) Handlers() map[planner.StepKind]executor.Handler {
 		planner.StepUnfence: step.Checked(r.checkUnfence, r.WithSaved(r.applyUnfence)),
 		planner.StepDrain:   writing(r.applyDrain),
 		planner.StepCompare: step.Checked(r.checkCompare, writing(r.applyCompare)),
-		planner.StepRelease: step.Checked(r.gaps.Released, r.gaps.Release),
+		planner.StepRelease: step.Checked(r.gaps.Released, r.applyRelease),
 	}
 }
 

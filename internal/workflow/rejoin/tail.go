@@ -57,7 +57,17 @@ func (r *Run) passTail(ctx context.Context, p planner.Plan, reader string) (said
 		}
 	}
 	r.tailPassed = true
-	return said, r.advanceReader(ctx, reader, p.Node, marks)
+	err = r.advanceReader(ctx, reader, p.Node, marks)
+	if cannotApply(ctx, err) && !slices.ContainsFunc(marks, tailMark.leavesOut) {
+		r.Log.Warn("the subscription applies the rest of the returned node's transactions", "node", reader, "error", err)
+		err = r.engine.Owe(ctx, reader, p.Node, p.Node)
+	}
+	return said, err
+}
+
+// cannotApply reports whether advanceReader has met a transaction at which it would fail again, as a recovery may have.
+func cannotApply(ctx context.Context, err error) bool {
+	return err != nil && ctx.Err() == nil && topology.ClassOf(err) == topology.Permanent
 }
 
 // depose marks a writer that is back before the agents have done so, and returns a new observation.
@@ -177,7 +187,12 @@ func (t *tailAttempt) process(ctx context.Context) (err error) {
 		}
 	}
 	for _, n := range t.readers {
-		if err := t.advanceReader(ctx, n.Name, t.plan.Node, t.marks); err != nil {
+		err := t.advanceReader(ctx, n.Name, t.plan.Node, t.marks)
+		needed := n.Name == t.source.Name && t.last().leavesOut()
+		if cannotApply(ctx, err) && !needed {
+			continue // it concerns only that reader's own step
+		}
+		if err != nil {
 			return err
 		}
 	}

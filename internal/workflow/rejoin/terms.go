@@ -33,28 +33,32 @@ func (t *Terms) sourceAmong(nodes, excluded []string, obs topology.Observation) 
 }
 
 // compareAfterTerms runs the comparison. In tables where a node may have rows from discarded or misordered transactions, the
-// source's version wins. In the other tables, evidence decides as usual.
-func (r *Run) compareAfterTerms(ctx context.Context, c comparison) (rowsync.Outcome, error) {
+// source's version wins. In the other tables, evidence decides as usual. restored is false while rows have yet to get the
+// source's version, which a later comparison knows only from the present marks.
+func (r *Run) compareAfterTerms(ctx context.Context, c comparison) (found rowsync.Outcome, restored bool, _ error) {
 	source, tables, err := r.authoritativeTables(ctx, c)
 	if err != nil {
-		return rowsync.Outcome{}, err
+		return found, false, err
 	}
 	bySource := func(s rowsync.Spec) bool {
 		return slices.Contains(s.Nodes, source) && slices.ContainsFunc(tables, func(t rowsync.Spec) bool { return t.Name == s.Name })
 	}
 	rest := slices.DeleteFunc(slices.Clone(c.specs), bySource)
 	if len(rest) == len(c.specs) {
-		return rowsync.Run(ctx, c.group, rowsync.Tables(rest...), c.mode)
+		found, err = rowsync.Run(ctx, c.group, rowsync.Tables(rest...), c.mode)
+		return found, true, err
 	}
-	restored := slices.DeleteFunc(slices.Clone(c.specs), func(s rowsync.Spec) bool { return !bySource(s) })
-	first, err := rowsync.Run(ctx, c.group, rowsync.Tables(restored...), r.restoring(c.mode, source, c.group.Names()))
-	if err != nil || len(rest) == 0 || !comparisonDone(first.Report, c.named) {
-		return first, err
+	first := slices.DeleteFunc(slices.Clone(c.specs), func(s rowsync.Spec) bool { return !bySource(s) })
+	found, err = rowsync.Run(ctx, c.group, rowsync.Tables(first...), r.restoring(c.mode, source, c.group.Names()))
+	restored = !slices.ContainsFunc(found.Report.Tables, func(t rowsync.Table) bool {
+		t.Differing -= t.Undecided // not even the source's version decides those
+		return !tableDone(t, c.named)
+	})
+	if err != nil || len(rest) == 0 {
+		return found, restored, err
 	}
 	second, err := rowsync.Run(ctx, c.group, rowsync.Tables(rest...), c.mode)
-	second.Rows, second.Repaired = second.Rows+first.Rows, second.Repaired+first.Repaired
-	second.Report.Differing, second.Report.Repaired = second.Report.Differing+first.Report.Differing, second.Report.Repaired+first.Report.Repaired
-	return second, err
+	return rowsync.Joined(found, second), restored, err
 }
 
 // authoritativeTables returns the source for a comparison, and the tables in which its rows win. There are no

@@ -84,6 +84,17 @@ func outcomeOf(report Report) Outcome {
 	return res
 }
 
+// Joined returns the outcome of two comparisons of different tables on the same nodes.
+func Joined(a, b Outcome) Outcome {
+	report := newReport(Options{Cluster: a.Report.Cluster, Repair: a.Report.Repair}, a.Report.Nodes, a.Report.Started)
+	report.Tables = slices.Concat(a.Report.Tables, b.Report.Tables)
+	report.Differences = slices.Concat(a.Report.Differences, b.Report.Differences)
+	report.end(nil)
+	res := outcomeOf(report)
+	res.Skipped = slices.Concat(a.Skipped, b.Skipped)
+	return res
+}
+
 // Diverged reports whether any rows are known to differ still, including undecided ones.
 func (r Outcome) Diverged() bool { return r.Differing.Count+r.Undecided.Count > 0 }
 
