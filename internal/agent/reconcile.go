@@ -225,7 +225,7 @@ func (s *scheduler) release(ctx context.Context, c planner.Case) (done bool) {
 			err = s.engine.DropSlot(ctx, l.Node, l.Clone)
 		} else {
 			what = "record of the unfinished recovery of " + c.Trigger.Node
-			err = s.engine.UnmarkGap(ctx, l.Node, c.Trigger.Node, l.To)
+			err = s.unmarkGap(ctx, c.Trigger.Node, l)
 		}
 		switch {
 		case err == nil:
@@ -234,12 +234,18 @@ func (s *scheduler) release(ctx context.Context, c planner.Case) (done bool) {
 		case ctx.Err() == nil:
 			s.log.Warn("cannot remove an object that a cancelled recovery left behind; will retry", "on", l.Node, "what", what, "error", err)
 		}
-		if l.Carried != 0 {
-			s.log.Warn("the rows that a cancelled recovery replayed were not compared between the nodes: run healer verify",
-				"node", c.Trigger.Node, "on", l.Node, "from", l.From, "to", l.Carried)
-		}
 	}
 	return done
+}
+
+// unmarkGap removes the gap mark of a cancelled recovery. Rows that were replayed are compared after the rejoin.
+func (s *scheduler) unmarkGap(ctx context.Context, origin string, l planner.Leftover) error {
+	if l.Carried != 0 {
+		if err := s.engine.Owe(ctx, l.Node, origin, origin); err != nil {
+			return err
+		}
+	}
+	return s.engine.UnmarkGap(ctx, l.Node, origin, l.To)
 }
 
 // observeDuringRun keeps observing the mesh while the reconcile loop is busy running a plan, so that the view and the providers
