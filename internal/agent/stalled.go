@@ -10,7 +10,7 @@ import (
 )
 
 // stallLimit is how long a returned node waits for a recovery that replays nothing. Its steps may wait for hours.
-const stallLimit = 30 * time.Second
+const stallLimit = 20 * time.Second
 
 var errStalled = errors.New("the recovery made no progress, and the node is back to send its transactions itself")
 

@@ -203,7 +203,7 @@ func TestUnrepairedRowHoldsUpNothing(t *testing.T) {
 func TestRecoveryIsReportedOnceAfterATakeover(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
-	c := newCluster(t, localpg.Options{}, nil)
+	c := newCluster(t, localpg.Options{Schema: []string{"DROP FUNCTION receive CASCADE"}}, nil) // it writes
 	c.cfg.Writers = config.WritersPrimary
 	c.startWithPrimary()
 	c.Exec("n1", "INSERT INTO entry VALUES ('n1', 1, '{}')")
