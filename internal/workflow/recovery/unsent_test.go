@@ -8,7 +8,6 @@ import (
 	"healer/executor"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/workflow/rejoin"
 	"healer/internal/workflow/workflowtest"
