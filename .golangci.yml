@@ -322,6 +322,7 @@ linters:
             - healer/internal/data/compare/conflict$
             - healer/internal/data/server/db$
             - healer/internal/data/server/schema$
+            - healer/internal/data/server/owner$
             - healer/internal/data/repair/integrity$
             - healer/internal/data/server/wal$
             - healer/internal/data/compare/evidence$
@@ -428,6 +429,7 @@ linters:
             - healer/internal/data/server/schema$
             - healer/internal/concurrent/parallel
             - healer/internal/primary/term$
+            - healer/internal/text/remedy$
             - healer/internal/text/typo$
             - github.com/jackc/pgx/v5
             - github.com/jackc/pglogrepl

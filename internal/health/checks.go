@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"healer/config"
+	"healer/internal/text/remedy"
 	"healer/topology"
 )
 
@@ -115,7 +116,7 @@ func Examine(f Facts) []Finding {
 // makeWritable lets remedies that are SQL run on a read-only node.
 func makeWritable(found []Finding) {
 	writes := regexp.MustCompile(`(?m)(^|; )(GRANT|REVOKE|CREATE|DROP|ALTER (ROLE|DATABASE|TABLE|SEQUENCE|PUBLICATION|SUBSCRIPTION|COLLATION)) `)
-	statement := regexp.MustCompile(`^[A-Z]{4,} `)
+	statement := regexp.MustCompile(`^([A-Z]{4,} |SET spock\.)`)
 	for i, x := range found {
 		if statement.MatchString(x.Remedy) && writes.MatchString(x.Remedy) {
 			found[i].Remedy = "SET default_transaction_read_only = off;\n" + x.Remedy
@@ -138,6 +139,13 @@ func run(f Facts, a audience) []Finding {
 		if e.shownBy&a != 0 {
 			out = append(out, e.check(f)...)
 		}
+	}
+	engine := ""
+	for _, n := range f.Observation.Nodes {
+		engine = cmp.Or(engine, n.Engine)
+	}
+	for i := range out {
+		out[i].Remedy = remedy.Local(engine, out[i].Remedy)
 	}
 	return out
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"healer/internal/text/remedy"
 	"healer/postgres"
 	"healer/postgres/conninfo"
 	"healer/topology"
@@ -49,7 +50,7 @@ func (e *Engine) LoginCause(ctx context.Context, node, provider string) (topolog
 	}
 	c := topology.Cause{Kind: topology.CauseLogin, Detail: fmt.Sprintf("role %q cannot log in to %s: %s", info.Get("user"), provider, why)}
 	if d, ok := l.dialect.(Redirected); fix != "" {
-		c.Remedy = "on " + provider + ": " + fix
+		c.Remedy = "on " + provider + ": " + remedy.Local(l.dialect.Name(), fix)
 	} else if ok {
 		c.Remedy = "fill in the password, and run on " + node + ": " + d.Redirect(l.sub.Name, withPlaceholders(info).String())
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"healer/internal/data/server/schema"
+	"healer/internal/text/remedy"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -56,11 +57,15 @@ func (e *Engine) SchemaCause(ctx context.Context, node, provider string) (topolo
 		// Without this, the worker would continue and silently skip the table's rows.
 		sql = append(sql, "ALTER SUBSCRIPTION "+postgres.Ident(l.sub.Name)+" REFRESH PUBLICATION WITH (copy_data = false)")
 	}
-	remedy := "finish the migration on that node or, if nothing was renamed, run on " + node + ": " + strings.Join(sql, "; ")
+	fix := "finish the migration on that node or, if nothing was renamed, run on " + node + ": " +
+		remedy.Local(l.dialect.Name(), strings.Join(sql, "; "))
 	if !known {
-		remedy = "finish the migration on " + node + " yourself: the catalogs of " + provider + " do not show which value the new column got in existing rows"
+		fix = "finish the migration on " + node + " yourself: the catalogs of " + provider + " do not show which value the new column got in existing rows"
 	}
-	return topology.Cause{Kind: topology.CauseSchema, Table: lacks[0].String(), Detail: node + " has no " + strings.Join(what, " and no "), Remedy: remedy}, true
+	if l.dialect.Queue().Name != "" { // the statement would fail at what an operator has added
+		fix = "if a third node's replicated DDL has yet to reach " + node + ", wait for it; otherwise " + fix
+	}
+	return topology.Cause{Kind: topology.CauseSchema, Table: lacks[0].String(), Detail: node + " has no " + strings.Join(what, " and no "), Remedy: fix}, true
 }
 
 // lack describes a table, or some of its columns, that a subscriber lacks, as the provider defines them.

@@ -52,7 +52,7 @@ const RDSReplication = "rds_replication"
 func Statements(role string) []Statement {
 	r, l := schema.QuoteIdent(role), db.QuoteLiteral(role)
 	return []Statement{
-		{"What follows is for this node alone", "SET healer.record_ddl = off"},
+		{"What follows is for this node alone", "SET healer.record_ddl = off; SET spock.enable_ddl_replication = off"},
 		{"It has to work on a node that is read-only for clients", "SET default_transaction_read_only = off; SET transaction_read_only = off"},
 		{"It must not wait for other nodes", "SET synchronous_commit = local"},
 		{"The role, without a password: give it one, or another way to log in, for pg_hba.conf", do(

@@ -55,7 +55,7 @@ func contrary() map[string]string {
 		"search_path": "nowhere", "standard_conforming_strings": "off", "array_nulls": "off", "transform_null_equals": "on",
 		"client_encoding": "LATIN1", "datestyle": "German", "intervalstyle": "iso_8601", "timezone": "Asia/Tokyo",
 		"bytea_output": "escape", "extra_float_digits": "-15", "xmloption": "document", "quote_all_identifiers": "on",
-		"application_name": "somebody", "jit": "on",
+		"application_name": "somebody", "jit": "on", "spock.enable_ddl_replication": "on",
 	}
 }
 

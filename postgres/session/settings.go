@@ -43,7 +43,8 @@ func Settings() map[string]string {
 		"row_security":                   "on",
 
 		// What Healer changes on one node is not for the others.
-		"healer.record_ddl": "off",
+		"healer.record_ddl":            "off",
+		"spock.enable_ddl_replication": "off",
 
 		// The meaning of statements.
 		"search_path":                 "pg_catalog",

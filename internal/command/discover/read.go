@@ -9,6 +9,7 @@ import (
 	"healer/config"
 	"healer/internal/data/server/db"
 	"healer/internal/data/server/owner"
+	"healer/internal/text/remedy"
 	"healer/postgres"
 	"healer/postgres/conninfo"
 	"healer/topology"
@@ -185,7 +186,8 @@ func (s server) fit() error {
 	case s.engine() != config.EngineNative && s.Version < minExtension:
 		return fault("version_unfit", fmt.Sprintf("healer needs PostgreSQL 15 or later on every node of %s", s.engine()), "it runs PostgreSQL %d.%d", s.Version/10000, s.Version%10000)
 	case s.engine() != config.EngineNative && !s.Super:
-		return fault("not_superuser", "ALTER ROLE "+postgres.Ident(s.Role)+" SUPERUSER, or name one that is",
+		sql := remedy.Local(string(s.engine()), "ALTER ROLE "+postgres.Ident(s.Role)+" SUPERUSER")
+		return fault("not_superuser", sql+", or name one that is",
 			"role %s is not a superuser, which is required to administer %s", s.Role, s.engine())
 	case s.engine() != config.EngineNative:
 		return nil

@@ -20,6 +20,7 @@ import (
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
 	"healer/internal/data/migration/drift"
+	"healer/internal/text/remedy"
 )
 
 // The exit codes, as those of `healer verify`.
@@ -64,11 +65,11 @@ Exits 0 when the schemas are equal, 1 when they differ, 3 when a node could not 
 		if _, ok := c.Node(*like); !ok && cmd.Flags().Changed("like") {
 			return cli.Usage(cmd, fmt.Errorf("--like %s: no such node; the configured nodes are %s", *like, strings.Join(c.Names(), ", ")))
 		}
-		schemas, unread := read(cmd.Context(), c)
+		schemas, spock, unread := read(cmd.Context(), c)
 		if len(schemas) == 0 || *like != "" && schemas[*like] == nil {
 			return &cli.Exit{Code: exitUnknown, Err: unread}
 		}
-		d := compare(c.Names(), schemas, *like)
+		d := compare(c.Names(), schemas, *like, spock)
 		switch err := cli.Show(escape.Script(cmd.OutOrStdout()), output, d, d.text); {
 		case err != nil:
 			return err
@@ -82,17 +83,21 @@ Exits 0 when the schemas are equal, 1 when they differ, 3 when a node could not 
 	return cmd
 }
 
-// read returns the schemas that can be read, and why the others cannot.
-func read(ctx context.Context, c *config.Config) (map[string]*catalog.Snapshot, error) {
+// read returns the schemas that can be read, whether a node has Spock, and why the others cannot.
+func read(ctx context.Context, c *config.Config) (_ map[string]*catalog.Snapshot, spock bool, _ error) {
 	r, err := reach.Open(c, reach.Known{})
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	defer r.Close()
 	source, got := drift.Source{Servers: r.Servers, Local: c.Schema.Local}, make([]*catalog.Snapshot, len(c.Nodes))
+	engines := make([]string, len(c.Nodes))
 	errs := parallel.Errors(c.Names(), func(i int, name string) (err error) {
 		got[i], err = source.Schema(ctx, name, nil)
-		return err
+		if err != nil {
+			return err
+		}
+		return r.Servers[name].JSON(ctx, &engines[i], remedy.EngineSQL)
 	})
 	schemas := map[string]*catalog.Snapshot{}
 	for i, name := range c.Names() {
@@ -100,7 +105,7 @@ func read(ctx context.Context, c *config.Config) (map[string]*catalog.Snapshot, 
 			schemas[name] = got[i]
 		}
 	}
-	return schemas, errors.Join(errs...)
+	return schemas, slices.Contains(engines, "spock"), errors.Join(errs...)
 }
 
 // diff is the result.
@@ -125,7 +130,7 @@ type change struct {
 	Problem string `json:"problem,omitempty"`
 }
 
-func compare(names []string, schemas map[string]*catalog.Snapshot, like string) diff {
+func compare(names []string, schemas map[string]*catalog.Snapshot, like string, spock bool) diff {
 	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return schemas[name] == nil })
 	d := diff{Nodes: []node{}, Like: cmp.Or(like, slices.MaxFunc(names, func(a, b string) int { return len(schemas[a].Objects) - len(schemas[b].Objects) }))}
 	for _, name := range names {
@@ -134,6 +139,9 @@ func compare(names []string, schemas map[string]*catalog.Snapshot, like string) 
 		}
 		n := node{Name: name, Changes: []change{}}
 		for _, c := range ddl.Compare(schemas[name], schemas[d.Like]) {
+			if spock && len(c.SQL) > 0 { // for each change, because operators pick some
+				c.SQL = append([]string{strings.TrimSuffix(remedy.Unreplicated, ";")}, c.SQL...)
+			}
 			n.Changes = append(n.Changes, change{c.String(), append([]string{}, c.SQL...), c.Destructive, c.Rewrites, c.Problem})
 		}
 		d.Nodes = append(d.Nodes, n)

@@ -21,6 +21,7 @@ import (
 
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/server/schema"
+	"healer/internal/text/remedy"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -148,7 +149,20 @@ func (r *run) all(ctx context.Context) (Result, error) {
 	for _, e := range each {
 		out.Set, out.Notes, out.Failed = append(out.Set, e.Set...), append(out.Notes, e.Notes...), append(out.Failed, e.Failed...)
 	}
+	r.makeLocal(ctx, out.Notes)
 	return out, err
+}
+
+// makeLocal keeps the statements in the notes from being replicated.
+func (r *run) makeLocal(ctx context.Context, notes []string) {
+	if len(notes) == 0 {
+		return
+	}
+	extension := "spock" // which is harmless if the server does not tell
+	_ = r.Servers[r.Node].JSON(ctx, &extension, remedy.EngineSQL)
+	for i, note := range notes {
+		notes[i] = remedy.Local(extension, note)
+	}
 }
 
 func (r *run) readCatalogs(ctx context.Context) (out Result, _ error) {
