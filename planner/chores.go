@@ -66,7 +66,9 @@ func (w World) toResume() (out []Resumption) {
 	for _, sub := range own.Subscriptions {
 		r, tries := Resumption{Subscription: sub}, w.Notes.Resumes
 		if _, fenced := own.FenceOf(sub.Provider); sub.Halted && !fenced && w.Alive(sub.Provider) && tries.Due(r.Tried(), w.Now) {
-			r.Bring = !away && (tries.Failing(r.Tried()) || !tries.Due(r.Brought(), w.Now))
+			if !sub.Enabled { // else the rows in the extension's log are those of an earlier error
+				r.Bring = !away && (tries.Failing(r.Tried()) || !tries.Due(r.Brought(), w.Now))
+			}
 			out = append(out, r)
 		}
 	}

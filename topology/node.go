@@ -79,7 +79,8 @@ type Subscription struct {
 	// Enable is the SQL with which an operator can enable the subscription. It depends on the engine.
 	Enable string `json:"-"`
 	// Halted is set if the subscription is known to have been disabled by PostgreSQL after an error (disable_on_error), and not
-	// by anybody else. Losing the provider counts as such an error.
+	// by anybody else. Losing the provider counts as such an error. With Spock it is also set for an enabled
+	// subscription that has no worker for the transactions that come again after a crash.
 	Halted bool `json:"halted,omitempty"`
 	// Copied is the provider's LSN up to which the initial copies of all tables are complete; 0 if there were no initial
 	// copies. It stands in for Progress while that is 0.

@@ -18,6 +18,7 @@ import (
 	callback "healer/internal/command/promoted"
 	"healer/internal/command/recovery"
 	"healer/internal/command/repairs"
+	"healer/internal/command/schemas"
 	"healer/internal/command/uninstall"
 	"healer/internal/command/verify"
 	"healer/internal/lab/localpg"
@@ -33,7 +34,7 @@ func (c *cluster) command(args ...string) (int, string) {
 	var said bytes.Buffer
 	return cli.App{
 		Stdin: strings.NewReader(""), Stdout: &said, Stderr: &said, Environ: os.Environ(), Build: build.Read("v1"), CheckDSN: check,
-		Commands:     []*cobra.Command{verify.Command(check), uninstall.Command(check), doctor.Command(check), recovery.LinkCommand(check, verify.RefreshCommand(check))},
+		Commands:     []*cobra.Command{schemas.Command(check), verify.Command(check), uninstall.Command(check), doctor.Command(check), recovery.LinkCommand(check, verify.RefreshCommand(check))},
 		NodeCommands: append(nodes.Commands(check), callback.Command(check)), RecoveryCommands: recovery.Commands(check),
 		RepairCommands: repairs.Commands(check),
 	}.Run(c.Context(), append(args, "--config", path)), said.String()

@@ -18,6 +18,10 @@ import (
 // enabledCheckEvery is how often Barrier checks whether a subscription that it waits for is still enabled.
 const enabledCheckEvery = 500 * time.Millisecond
 
+// restartedWithin is how long an extension may take to start a worker. Only then does Barrier give up on a subscription
+// that is Halted although it is enabled.
+const restartedWithin = 10 * time.Second
+
 // pauseDivisor slows down polling during a long wait, such as for a batch job: the pause grows to the time waited so far
 // divided by this number.
 const pauseDivisor = 50
@@ -89,15 +93,22 @@ func (e *Engine) awaitable(ctx context.Context, p Pair) (Subscription, bool, err
 	switch {
 	case err != nil || now.Enabled:
 		return now, err == nil, err
+	case halted:
+		return sub, false, e.haltedFault(ctx, p.To, now)
 	}
 	t, err := e.dialectOf(ctx, s)
 	if err != nil {
 		return sub, false, err
 	}
-	if halted {
-		return sub, false, (&Halted{Node: p.To, Subscription: sub.Name, Engine: t.Extension(), At: now.Progress}).fault(t)
-	}
 	return sub, false, disabled(t, p.To, sub.Name)
+}
+
+func (e *Engine) haltedFault(ctx context.Context, node string, sub Subscription) error {
+	_, t, err := e.at(ctx, node)
+	if err != nil {
+		return err
+	}
+	return (&Halted{Node: node, Subscription: sub.Name, Engine: t.Extension(), At: sub.Progress}).fault(t)
 }
 
 func disabledByHealer(ctx context.Context, s *postgres.Server, oid uint32) (fenced, taken bool, err error) {
@@ -143,9 +154,12 @@ func (e *Engine) awaitApplied(ctx context.Context, p awaitedLink, lsn topology.L
 			// Other errors are ignored: this only checks whether the subscription is
 			// enabled.
 			var fault *topology.Fault
-			_, open, err := e.awaitable(ctx, p.Pair)
+			sub, open, err := e.awaitable(ctx, p.Pair)
 			if errors.As(err, &fault) && fault.Class == topology.Permanent || err == nil && !open {
 				return err
+			}
+			if err == nil && sub.Halted && time.Since(began) > restartedWithin {
+				return e.haltedFault(ctx, p.To, sub)
 			}
 			look = time.Now().Add(max(enabledCheckEvery, 5*pause))
 		}

@@ -71,7 +71,7 @@ type Subscription struct {
 	DisableOnError bool  `json:"disable_on_error"`
 	Failures       int64 `json:"failures"`
 	// Halted is set if the catalogs show that the engine itself has disabled it because
-	// of an error.
+	// of an error, or that it has no worker for transactions that come again after a crash.
 	Halted  bool     `json:"halted"`
 	Workers []Worker `json:"workers"`
 }

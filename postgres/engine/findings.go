@@ -177,7 +177,7 @@ func disabledFindings(d Dialect, s Subscription, n topology.NodeState) []topolog
 			why = fmt.Sprintf("is disabled: PostgreSQL does that at the first error (disable_on_error), and its apply worker has failed %d times; see the server's log", s.Failures)
 		}
 		if s.Halted {
-			why = "is disabled: " + d.Extension() + " disabled it after an error, see the server's log; a recovery enables it again"
+			why = "is disabled: " + d.Extension() + " disabled it after an error, see the server's log; with mode: auto, its agent enables it again"
 		}
 		out = append(out, topology.Finding{
 			Code: "subscription_disabled", Detail: fmt.Sprintf("subscription %q %s", s.Name, why),

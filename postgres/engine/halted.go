@@ -68,7 +68,7 @@ func (e *Engine) halted(node string, s Subscription) bool {
 		}
 		delete(e.risen, of)
 		e.failures[node][s.ID] = s.Failures
-		return false
+		return s.Halted // an extension's worker may keep failing instead
 	}
 	if s.Failures < before {
 		before = 0 // a crash has reset the server's statistics
@@ -147,6 +147,10 @@ func (e *Engine) Resume(ctx context.Context, node, subscription string) (bool, e
 	for _, sub := range subs {
 		if sub.Name != subscription || !e.halted(node, sub) {
 			continue
+		}
+		if err := e.passRepeated(ctx, s, t, sub); err != nil {
+			e.log.Warn("cannot skip transactions that were applied before a crash",
+				"node", node, "subscription", sub.Name, "error", err)
 		}
 		done, err := resume(ctx, s, t, sub.ID)
 		if done {

@@ -77,8 +77,9 @@ func (Dialect) Output() string { return wire.Plugin }
 // shows its subscription in its name (spock_worker_register in src/spock_worker.c): spock
 // apply <database>:<subscription>, or spock sync <table> <database>:<subscription>.
 func (Dialect) Subscriptions(g engine.Grants) string {
-	progress, replayed := `'0/0'::pg_lsn`, `'0/0'::pg_lsn`
+	progress, replayed, repeats := `'0/0'::pg_lsn`, `'0/0'::pg_lsn`, `false`
 	if g.Progress {
+		repeats = failsToRepeat
 		replayed = `coalesce((SELECT o.local_lsn FROM pg_show_replication_origin_status() o WHERE o.local_id = s.sub_origin AND o.external_id IS NULL), '0/0')`
 		progress = progressed(`(SELECT o.remote_lsn FROM pg_show_replication_origin_status() o WHERE o.external_id = s.sub_slot_name::text)`)
 	}
@@ -93,7 +94,7 @@ func (Dialect) Subscriptions(g engine.Grants) string {
 			AND has_function_privilege('spock.sub_enable(name, boolean)', 'EXECUTE'),
 		'conninfo', i.if_dsn, 'peer', s.sub_origin::bigint, 'progress', ` + progress + `,
 		'replayed', ` + replayed + `,
-		'halted', CASE WHEN s.sub_enabled THEN false ELSE ` + halted(progress) + ` END,
+		'halted', CASE WHEN s.sub_enabled THEN ` + repeats + ` ELSE ` + halted(progress) + ` END,
 		'unready', (SELECT count(*) FROM spock.local_sync_status y
 			WHERE y.sync_subid = s.sub_id AND y.sync_status NOT IN ('r', 'y')),
 		'workers', coalesce((
@@ -112,9 +113,10 @@ func (Dialect) Subscriptions(g engine.Grants) string {
 // halted is a condition: Spock has disabled subscription s because of an error
 // (spock_disable_subscription in src/spock_exception_handler.c, with
 // spock.exception_behaviour sub_disable), and the transaction has still to be applied.
-// When it has been applied, the condition no longer holds.
+// A transaction that is repeated after a crash counts as applied already, so it also holds
+// if nobody has altered the subscription since.
 func halted(progress string) string {
-	return `coalesce((SELECT ` + stoppedAt + ` >= ` + progress + `
+	return `coalesce((SELECT e.xmin = s.xmin OR ` + stoppedAt + ` >= ` + progress + `
 		FROM spock.exception_log e WHERE ` + stopped + `
 		AND e.retry_errored_at >= coalesce((to_jsonb(s) ->> 'sub_created_at')::timestamptz, '-infinity')
 		ORDER BY e.retry_errored_at DESC LIMIT 1), false)`
@@ -187,9 +189,10 @@ func (Dialect) Sends() string {
 }
 
 // madeByDDL is a condition: the row t of spock.replication_set_table was created in the
-// same transaction as the table's definition.
+// same transaction as a replicated statement or, in case the queue was emptied, as the table's definition.
 const madeByDDL = `current_setting('spock.include_ddl_repset', true) = 'on' AND (
-	EXISTS (SELECT FROM pg_class d WHERE d.oid = t.set_reloid AND d.xmin = t.xmin)
+	t.xmin IN (SELECT q.xmin FROM spock.queue q WHERE q.message_type = '` + queuedDDL + `')
+	OR EXISTS (SELECT FROM pg_class d WHERE d.oid = t.set_reloid AND d.xmin = t.xmin)
 	OR EXISTS (SELECT FROM pg_attribute d WHERE d.attrelid = t.set_reloid AND d.xmin = t.xmin)
 	OR EXISTS (SELECT FROM pg_constraint d WHERE d.conrelid = t.set_reloid AND d.xmin = t.xmin)
 	OR EXISTS (SELECT FROM pg_index d WHERE d.indrelid = t.set_reloid AND d.xmin = t.xmin))`
