@@ -19,6 +19,7 @@ func (r *reader) useProfile(c *Config) {
 	orDefault(r, "conflicts.duplicates", &c.Duplicates, MergeDuplicates)
 	orDefault(r, "links.heal", &c.Links.Heal, HealLinks)
 	orDefault(r, "schema.heal", &c.Schema.Heal, HealSchema)
+	orDefault(r, "recovery.ddl", &c.Recovery.DDL, ReplayDDL)
 	orDefault(r, "recovery.readmit", &c.Recovery.Readmit, ReadmitByAgents)
 	orDefault(r, "recovery.rebuild", &c.Recovery.Rebuild, ReadmitByAgents)
 	orDefault(r, "slots.release_after", &c.Slots.ReleaseAfter, 0) // a disk does not wait

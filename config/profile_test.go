@@ -13,13 +13,16 @@ func TestKeysOfSlotsWinOverTheProfile(t *testing.T) {
 		"  - {name: n1, dsn: \"host=10.0.0.1\", gossip: \"10.0.0.1:7941\", api: \"10.0.0.1:8081\"}\n"
 	for lines, byItself := range map[string]bool{
 		"": true,
-		"slots: {max_bytes: 1GiB, release_after: 1h, release_mesh_slots: false}\nrecovery: {rebuild: manual}\n": false,
+		"slots: {max_bytes: 1GiB, release_after: 1h, release_mesh_slots: false}\nrecovery: {rebuild: manual, ddl: stop}\n": false,
 	} {
 		cfg, err := config.Parse("healer.yaml", []byte(cluster+lines), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i, got := range []bool{cfg.WatchesDisk(), cfg.Slots.ReleaseAfter == 0, cfg.Slots.ReleaseMeshSlots, cfg.Recovery.Rebuild == config.ReadmitByAgents} {
+		for i, got := range []bool{
+			cfg.Recovery.DDL == config.ReplayDDL,
+			cfg.WatchesDisk(), cfg.Slots.ReleaseAfter == 0, cfg.Slots.ReleaseMeshSlots, cfg.Recovery.Rebuild == config.ReadmitByAgents,
+		} {
 			if got != byItself {
 				t.Errorf("with %q, key %d is wrong: %+v, %+v", lines, i, cfg.Slots, cfg.Recovery)
 			}

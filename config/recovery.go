@@ -39,6 +39,8 @@ const (
 	StopAtDDL DDL = "stop"
 	// ApplyDDL runs what changes a definition and loses nothing, and stops at the rest.
 	ApplyDDL DDL = "apply"
+	// ReplayDDL runs every statement, as the engine's apply worker would have.
+	ReplayDDL DDL = "replay"
 )
 
 // Readmit says who takes back a node that lacks transactions which others have of it.

@@ -35,11 +35,3 @@ func replace(n topology.NodeState) string {
 func byRows(origin string, target topology.NodeState) string {
 	return "healer recovery run --failed " + origin + " --rows --dry-run shows how to copy the rows instead of replaying the transactions; or " + rebuild(target)
 }
-
-// addToSet names the function that adds a table to a replication set.
-func addToSet(engine string) string {
-	if engine == "spock" {
-		return "spock.repset_add_table"
-	}
-	return "pglogical.replication_set_add_table"
-}

@@ -94,11 +94,11 @@ func checkDecodable(origin string, s, target survivor, slot string) *obstacle {
 		case !there && absent[t.TableName]: // it was renamed or dropped on one of them
 			missing = append(missing, fmt.Sprintf("%s has no table %s", s.Name, t.TableName))
 			continue
-		case !there && s.Schema.Queued && s.Engine != "":
+		case !there && s.Engine == "spock":
 			return &obstacle{
 				PublicationMissing, s.Name,
 				fmt.Sprintf("table %s is not in any replication set that is used to decode the WAL of %s", t.TableName, s.Name),
-				"start " + origin + ", which then sends the transactions itself, and add the table to the set on " + s.Name + " (" + addToSet(s.Engine) + "); if " + origin + " is gone, " + rebuild(target.NodeState),
+				"start " + origin + ", which then sends the transactions itself, and add the table to the set on " + s.Name + " (spock.repset_add_table); if " + origin + " is gone, " + rebuild(target.NodeState),
 			}
 		case !there:
 			return &obstacle{

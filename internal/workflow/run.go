@@ -264,7 +264,8 @@ func (r *run) member() member.Workflow {
 func (r *run) gaps() *gap.Replayer {
 	relayed := r.job.Plan.Kind == planner.Relay
 	return gap.New(r.Engine, r.nodes, gap.Options{
-		SafePoint: r.SafePoint, SpillDir: r.SpillDir, Repeated: relayed, DDL: !relayed && r.Config.Recovery.DDL == config.ApplyDDL,
+		SafePoint: r.SafePoint, SpillDir: r.SpillDir, Repeated: relayed,
+		Definitions: r.Config.Recovery.DDL == config.ApplyDDL, AllDDL: r.Config.Recovery.DDL == config.ReplayDDL,
 	})
 }
 

@@ -75,6 +75,10 @@ type Command struct {
 	// Defines is set if Paste only changes a definition and cannot lose data. It may then be run automatically, if the
 	// configuration allows that.
 	Defines bool
+	// Script is set for DDL. It does what the apply worker does, if Role runs it inside a function, in a transaction
+	// under the provider's replication origin. Queues is set if it also adds the message to the node's queue.
+	Script, Role string
+	Queues       bool
 }
 
 // Rest is the state of an apply worker.

@@ -42,7 +42,7 @@ func (e *Engine) Inspect(ctx context.Context, obs topology.Observation, origin s
 	}
 	err = e.eachReader(ctx, obs, origin, func(ctx context.Context, i int, s *postgres.Server, _ topology.Subscription) error {
 		receives, err := views[i].receives(ctx, s, views)
-		obs.Nodes[i].Schema = &topology.Schema{Origin: origin, Receives: receives, Queued: views[i].plugged || slices.Contains(views[i].Ready, schema.Journal())}
+		obs.Nodes[i].Schema = &topology.Schema{Origin: origin, Receives: receives, Queued: views[i].queued || slices.Contains(views[i].Ready, schema.Journal())}
 		if views[i].Held {
 			obs.Nodes[i].Applying = []string{origin}
 		}
@@ -55,6 +55,9 @@ func (e *Engine) Inspect(ctx context.Context, obs topology.Observation, origin s
 		if v != nil {
 			v.publishes(obs, obs.Nodes[i], origin)
 		}
+	}
+	if err := e.admitCreated(ctx, obs, origin); err != nil {
+		return obs, err
 	}
 	if err := e.clearYounger(ctx, obs, origin, views); err != nil {
 		return obs, err
@@ -185,6 +188,8 @@ type tableView struct {
 	decoded map[string]published
 	// plugged is set if the WAL is decoded with the replication sets themselves, which are then in Published.
 	plugged bool
+	// queued is set if the engine replicates DDL through a queue table.
+	queued bool
 	// Held is true while a session has the recovery lock.
 	Held bool `json:"held"`
 }
@@ -218,6 +223,7 @@ func (e *Engine) readTables(ctx context.Context, s *postgres.Server, id uint32, 
 	}
 	err = s.JSONOfTables(ctx, &v, fmt.Sprintf(relsSQL, t.Tables("$2::bigint"))+fmt.Sprintf(viewSQL, published), publications, int64(id), lock)
 	v.plugged = t.plugged() != nil
+	v.queued = t.Queue().Name != ""
 	return v, err
 }
 
@@ -270,7 +276,7 @@ func (v *tableView) publishes(obs topology.Observation, n topology.NodeState, or
 			continue
 		}
 		lines := v.Published.of(pubAll, pubInserts)
-		if v.plugged {
+		if v.queued { // nothing else was read
 			lines = v.Published
 		} else if via, ok := peer.From(n.Name); ok && len(missing(lines, v.needs(peer), anyShape)) > 0 {
 			lines = slices.DeleteFunc(v.Published.of(via.Publications...), func(s shape) bool { return !whole(s) })

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"healer/postgres"
 	"healer/topology"
@@ -178,19 +177,15 @@ func (e *Engine) sets(ctx context.Context, source, target, lost string) ([]strin
 	if err != nil {
 		return nil, err
 	}
-	out, err := withServer(e, source, func(s *postgres.Server) ([]topology.Table, error) {
-		return readColumns(ctx, s, missing(lines, need, anyShape))
-	})
+	out, err := e.despiteDDL(ctx, source, target, lost, missing(lines, need, anyShape))
 	if err != nil {
 		return nil, err
 	}
-	// DDL in the gap may have renamed or dropped a table: the replay follows that.
-	out = slices.DeleteFunc(out, func(t topology.Table) bool { return t.Missing })
 	if len(out) > 0 {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "no_publication", Node: source,
 			Hint: "add the table to the same replication set on every node; if healer verify shows that " + target + " lacks earlier changes to the table, rebuild " + target,
-			Err:  fmt.Errorf("this node cannot supply the changes of failed node %s that %s has missed, because table %v is in none of this node's replication sets %q", lost, target, out[0].TableName, from.Publications),
+			Err:  fmt.Errorf("this node cannot supply the changes of failed node %s that %s has missed, because table %v is in none of this node's replication sets %q", lost, target, out[0], from.Publications),
 		}
 	}
 	return from.Publications, nil

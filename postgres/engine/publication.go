@@ -50,6 +50,12 @@ func (e *Engine) Publications(ctx context.Context, source, target, lost string) 
 		return nil, err
 	}
 	ours := published.of(pubAll, pubInserts)
+	if !d.Decodable() && len(ours) > 0 {
+		need, err = e.despiteDDL(ctx, source, target, lost, missing(ours, need, anyShape))
+		if err != nil {
+			return nil, err
+		}
+	}
 	if len(missing(ours, need, anyShape)) == 0 {
 		return ours.names(), nil
 	}

@@ -17,7 +17,7 @@ const (
 // Command handles a row of pglogical.queue. The source has already executed it, under the
 // origin of the node that queued it: the resulting rows, and a TRUNCATE, are in the
 // source's log and are replayed from there. The value of a sequence is in no decoded log,
-// so it is set. DDL is not executed: the laggard's tables are left to the operator.
+// so it is set. DDL was first run with an empty search path (pglogical_replicate_ddl_command).
 func (Dialect) Command(row map[string]string, sets []string) engine.Command {
 	if !engine.Concerns(row["replication_sets"], sets) {
 		return engine.Command{}
@@ -28,8 +28,10 @@ func (Dialect) Command(row map[string]string, sets []string) engine.Command {
 	case queuedSequence:
 		return engine.SetSequence(row["message"])
 	case queuedSQL:
+		sql := engine.StatementOf(row["message"])
 		return engine.Command{
-			Stop: fmt.Sprintf("it runs, as role %s: %s", row["role"], engine.StatementOf(row["message"])),
+			Script: "SET search_path = ''; " + sql, Role: row["role"],
+			Stop: fmt.Sprintf("it runs, as role %s: %s", row["role"], sql),
 			By:   "run that statement, but leave out any INSERT, UPDATE or DELETE in it, because the recovery replays those",
 		}
 	case queuedTableSync:

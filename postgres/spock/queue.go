@@ -21,8 +21,7 @@ const (
 
 // defining matches a single statement that changes definitions and removes at most
 // columns that the source does not have either, after the search path with which it was
-// run (spock_auto_replicate_ddl in src/spock_functions.c). A new table would also have to
-// be added to a replication set, which Spock does only for its own workers.
+// run (spock_auto_replicate_ddl in src/spock_functions.c).
 var defining = regexp.MustCompile(`(?is)^\s*(SET\s+search_path\s+TO\s[^;]*;)?\s*` +
 	`(ALTER\s+(TABLE|TYPE|SEQUENCE)|CREATE\s+(UNIQUE\s+)?INDEX|CREATE\s+(TYPE|SEQUENCE)|DROP\s+INDEX|COMMENT\s+ON)\s[^;]*;?\s*$`)
 
@@ -38,8 +37,8 @@ func (Dialect) Queue() topology.TableName { return topology.TableName{Schema: "s
 
 // Command handles a row of spock.queue. The source has already executed it, under the
 // origin of the node that queued it: the resulting rows are in the source's log and are
-// replayed from there. The value of a sequence is in no decoded log, so it is set. DDL is
-// not executed: the laggard's tables are left to the operator.
+// replayed from there. The value of a sequence is in no decoded log, so it is set. DDL
+// begins with its search path.
 func (Dialect) Command(row map[string]string, sets []string) engine.Command {
 	if !engine.Concerns(row["replication_sets"], sets) {
 		return engine.Command{}
@@ -49,7 +48,12 @@ func (Dialect) Command(row map[string]string, sets []string) engine.Command {
 		return engine.SetSequence(row["message"])
 	case queuedSQL, queuedDDL:
 		sql := engine.StatementOf(row["message"])
+		script := sql
+		if kind == queuedDDL {
+			script = automatic(sql)
+		}
 		return engine.Command{
+			Script: script, Role: row["role"], Queues: kind == queuedDDL,
 			Stop: fmt.Sprintf("it runs, as role %s: %s", row["role"], sql),
 			By:   "run that statement with spock.enable_ddl_replication off, but leave out any INSERT, UPDATE or DELETE in it, because the recovery replays those",
 			Paste: "SET spock.enable_ddl_replication = off; SET ROLE " + postgres.Ident(row["role"]) + "; " +
@@ -64,4 +68,12 @@ func (Dialect) Command(row map[string]string, sets []string) engine.Command {
 	default:
 		return engine.UnknownMessage(kind, row["message"])
 	}
+}
+
+// automatic runs DDL with automatic replication on, because only then does Spock put its tables into replication sets
+// (add_ddl_to_repset in src/spock_executor.c). Spock queues the statement too, but sends nothing that was written under
+// a replication origin. The line break ends a comment.
+func automatic(sql string) string {
+	return "SET LOCAL spock.enable_ddl_replication = on; SET LOCAL spock.allow_ddl_from_functions = on; " +
+		sql + "\n; SET LOCAL spock.enable_ddl_replication = off"
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"healer/internal/data/carry/apply"
 	"healer/internal/data/carry/replay"
 	"healer/planner"
 	"healer/postgres"
@@ -29,66 +30,80 @@ func (r *Replayer) rowFilter(ctx context.Context, p planner.Plan, l *Laggard) (*
 	return s, nil
 }
 
-// applyMessage carries out on the target what a logical message in the gap asks for. If it cannot, it stops the recovery, so that
-// nothing the lost node sent is skipped. An operator can then do the work by hand and confirm that by creating a mark, a
-// replication origin whose name identifies the message. Each such message needs its own mark, so stops counts them per
-// transaction.
-func (r *Replayer) applyMessage(ctx context.Context, p planner.Plan, l *Laggard, lsn topology.LSN, row map[string]string, stops map[topology.LSN]int) error {
-	c, err := r.engine.Command(ctx, l.Target, p.Node, row)
-	if err != nil {
-		return err
+// messages is the state of one transaction's queued messages. An operator can carry out a message by hand, and confirm
+// that by creating a mark, a replication origin whose name identifies the message.
+type messages struct {
+	lsn topology.LSN
+	// marks counts the messages so far that can have a mark.
+	marks int
+	// first asks an operator for the first of them that has none. A stop rolls back the statements that Healer has run in
+	// the transaction, and the later ones may depend on them.
+	first error
+	// stopped is set at a message that Healer may not carry out.
+	stopped bool
+}
+
+var _ replay.Translator = (*replaying)(nil)
+
+// Translate implements replay.Translator.
+func (c *replaying) Translate(ctx context.Context, lsn topology.LSN, row map[string]string) (apply.Queued, error) {
+	target, lost := c.laggard.Target, c.plan.Node
+	if c.messages.lsn != lsn {
+		c.messages = messages{lsn: lsn}
 	}
-	if c.SQL != "" {
-		return postgres.Wrap(l.Target, r.command(ctx, l.Target, c.SQL))
+	command, err := c.r.engine.Command(ctx, target, lost, row)
+	if err != nil || command.Stop == "" {
+		return apply.Queued{SQL: command.SQL, Row: row}, err
 	}
-	if c.Stop == "" {
-		return nil
-	}
-	done, mark, err := r.engine.DoneAfter(ctx, l.Target, p.Node, lsn, stops[lsn])
-	stops[lsn]++
+	done, mark, err := c.r.engine.DoneAfter(ctx, target, lost, lsn, c.messages.marks)
+	c.messages.marks++
 	if err != nil || done {
-		return err
+		return apply.Queued{}, err
 	}
-	if c.Defines && r.options.DDL {
-		return r.applyDDL(ctx, p, l, c, mark)
+	confirm := "SELECT pg_replication_origin_create(" + postgres.Literal(mark) + ")"
+	if c.messages.first == nil {
+		c.messages.first = c.byHand(command, confirm)
 	}
-	by := c.By + "; then"
-	if c.Paste != "" {
-		by = c.Paste + ";"
+	if !c.r.options.allow(command) {
+		c.messages.stopped = true
+		return apply.Queued{}, nil
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "message_in_gap", Node: l.Target,
-		Hint: fmt.Sprintf("on %s: %s SELECT pg_replication_origin_create('%s'); and run the recovery again. That origin tells Healer that the command is done", l.Target, by, mark),
-		Err:  fmt.Errorf("transaction %s from %s contains a queued pglogical or Spock command that Healer cannot replay: %s", lsn, p.Node, c.Stop),
+	// The statement is not logged, because it may contain a password.
+	c.r.Log.Info("replaying DDL of the failed node", "node", target, "of", lost, "transaction", lsn, "role", command.Role)
+	q := apply.Queued{SQL: command.Script, Role: command.Role, Hint: "To skip this statement, run there: " + confirm}
+	if !command.Queues {
+		q.Row = row
 	}
+	return q, nil
 }
 
-// ddlLockTimeout limits the wait for a table of the laggard that another session has locked.
-const ddlLockTimeout = "SET LOCAL lock_timeout = '10s'"
-
-// applyDDL runs on the target the DDL that the lost node ran at this point of the gap, and records that with a mark in the same
-// transaction. The replay must then restart, because it has read the old table definitions.
-func (r *Replayer) applyDDL(ctx context.Context, p planner.Plan, l *Laggard, c engine.Command, mark string) error {
-	// The apply session may have locked the table, for earlier changes of the same transaction.
-	l.Broken(ctx)
-	sql := "BEGIN; " + ddlLockTimeout + "; " + c.Paste +
-		"; SELECT pg_catalog.pg_replication_origin_create(" + postgres.Literal(mark) + "); COMMIT"
-	if err := r.command(ctx, l.Target, sql); err != nil {
-		return postgres.Wrap(l.Target, fmt.Errorf("cannot replay a DDL statement from %s: %w", p.Node, err))
+func (o Options) allow(c engine.Command) bool {
+	if c.Script == "" {
+		return false
 	}
-	r.Log.Info("replayed a DDL statement of the failed node on a node that had missed it", "node", l.Target, "of", p.Node, "what", c.Stop)
-	return &topology.Fault{
-		Class: topology.Transient, Code: "ddl_applied", Node: l.Target, Hint: "no action needed",
-		Err: fmt.Errorf("the replay of the missing transactions on %s must restart with the new table definitions, because it has just applied a DDL statement from %s", l.Target, p.Node),
-	}
+	return o.AllDDL || o.Definitions && c.Defines
 }
 
-// command runs SQL on a node in a session of its own.
-func (r *Replayer) command(ctx context.Context, node, sql string) error {
-	conn, err := r.Session(ctx, node)
-	if err != nil {
-		return err
+// Take implements replay.Mesh. It stops the recovery at a message that Translate has left to an operator, so that
+// nothing that the lost node sent is skipped.
+func (c *replaying) Take(context.Context, topology.LSN, map[string]string) error {
+	if c.messages.stopped {
+		return c.messages.first
 	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	return conn.Exec(ctx, sql).Close()
+	return nil
+}
+
+// byHand returns the Fault that asks an operator to carry out a command.
+func (c *replaying) byHand(command engine.Command, confirm string) error {
+	by := command.By + "; then"
+	if command.Paste != "" {
+		by = command.Paste + ";"
+	}
+	return &topology.Fault{
+		Class: topology.Permanent, Code: "message_in_gap", Node: c.laggard.Target,
+		Hint: fmt.Sprintf("on %s: %s %s; and run the recovery again. That origin tells Healer that the command is done",
+			c.laggard.Target, by, confirm),
+		Err: fmt.Errorf("transaction %s from %s contains a queued pglogical or Spock command that Healer cannot replay: %s",
+			c.messages.lsn, c.plan.Node, command.Stop),
+	}
 }

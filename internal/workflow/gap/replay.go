@@ -38,8 +38,8 @@ type Options struct {
 	// SafePoint returns the newest LSN in source's WAL that is known to precede the gap of a laggard which has applied origin up
 	// to from; false if none is known. It may be nil.
 	SafePoint func(source, origin string, from topology.LSN) (topology.LSN, bool)
-	// DDL allows a plan to execute the replicated DDL in a gap on the laggard.
-	DDL bool
+	// AllDDL allows a plan to run the queued DDL in a gap on the laggard. Definitions allows only what loses no data.
+	AllDDL, Definitions bool
 	// SpillDir is the directory for the touched keys of a large gap; if empty, they stay in memory.
 	SpillDir string
 	// Repeated is set if an earlier replay may have read the clone a moment ago, so that its walsender still holds it.
@@ -76,7 +76,7 @@ func (r *Replayer) Replay(ctx context.Context, p planner.Plan, l *Laggard, sessi
 	if r.options.Repeated {
 		open = r.reopen
 	}
-	mesh := &replaying{Others: others, r: r, plan: p, laggard: l, publications: gap.Books.Publications, stops: map[topology.LSN]int{}}
+	mesh := &replaying{Others: others, r: r, plan: p, laggard: l, publications: gap.Books.Publications}
 	mesh.stream, err = open(ctx, p, l, mesh.publications)
 	if err != nil {
 		return apply.Report{}, nil, err
@@ -97,20 +97,14 @@ type replaying struct {
 	// stream is the stream currently being read, with these publications.
 	stream       *wal.Stream
 	publications []string
-	// stops counts, for each transaction of that stream, the messages that an operator must carry out and confirm with a mark (a
-	// specially named replication origin).
-	stops map[topology.LSN]int
-}
-
-// Take implements replay.Mesh.
-func (c *replaying) Take(ctx context.Context, lsn topology.LSN, message map[string]string) error {
-	return c.r.applyMessage(ctx, c.plan, c.laggard, lsn, message, c.stops)
+	// messages is about the last transaction of that stream that had a queued message.
+	messages messages
 }
 
 // Again implements replay.Mesh.
 func (c *replaying) Again(ctx context.Context) (*wal.Stream, error) {
 	_ = c.stream.Close(ctx)
-	clear(c.stops)
+	c.messages = messages{}
 	again, err := c.r.reopen(ctx, c.plan, c.laggard, c.publications)
 	if err == nil {
 		c.stream = again

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,23 +18,33 @@ import (
 // Record applies the schema change that a row of the DDL journal describes, after all preceding changes and in the same
 // transaction. Tables that were bound before must not be used afterwards.
 func (c *Calls) Record(ctx context.Context, row wal.Tuple) error {
+	return c.alter(ctx, func() error { return c.record(ctx, row) })
+}
+
+// alter calls run at this point of the transaction, and then forgets all that depends on the definitions of tables.
+func (c *Calls) alter(ctx context.Context, run func() error) error {
 	if err := c.rowByRow(ctx); err != nil {
 		return c.noteError(err)
 	}
 	c.program = newProgram()
-	err := c.record(ctx, row)
+	err := run()
 	c.indexes = schema.Indexes{}
 	c.s.ForgetTables()
 	return c.noteError(err)
 }
 
 func (a *applier) record(ctx context.Context, row wal.Tuple) error {
+	return a.inOrder(ctx, "", func() error { return a.s.record(ctx, row) })
+}
+
+// inOrder calls run inside the transaction, after the preceding changes. hint is added to the remedy if it is refused.
+func (a *applier) inOrder(ctx context.Context, hint string, run func() error) error {
 	a.openTransaction()
 	if err := a.drain(ctx); err != nil {
 		return err
 	}
-	if err := a.s.record(ctx, row); err != nil {
-		return a.fail(ctx, a.explainRecord(err))
+	if err := run(); err != nil {
+		return a.fail(ctx, a.explainRecord(err, hint))
 	}
 	return nil
 }
@@ -56,14 +67,14 @@ func deleteRecordSQL() string {
 }
 
 // explainRecord turns the target's refusal into a Fault, unless it is about locks, resources or the connection.
-func (a *applier) explainRecord(err error) error {
+func (a *applier) explainRecord(err error, hint string) error {
 	pg, refused := errors.AsType[*pgconn.PgError](err)
 	if !refused || len(pg.Code) != 5 || pg.Code == "55P03" || slices.Contains([]string{"08", "40", "53", "57"}, pg.Code[:2]) {
 		return a.s.wrap(fmt.Errorf("transaction %s: %w", a.lsn, err))
 	}
 	return &topology.Fault{
 		Class: topology.Permanent, Code: "change_rejected", Node: a.s.Target.Node,
-		Hint: strings.TrimSpace("on " + a.s.Target.Node + ", create the object that this DDL needs, or correct the rows on which it fails. " + pg.Hint),
+		Hint: strings.TrimSpace("on " + a.s.Target.Node + ", create the object that this DDL needs, or correct the rows on which it fails. " + cmp.Or(hint, pg.Hint)),
 		Err:  fmt.Errorf("cannot run the DDL in transaction %s of %s: %w", a.lsn, a.s.Target.Origin, err),
 	}
 }

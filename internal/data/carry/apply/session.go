@@ -77,6 +77,12 @@ func NewSession(ctx context.Context, conn *pgconn.PgConn, target Target) (*Sessi
 	return s, nil
 }
 
+// sessionSettings let commits become durable with the flush at the end. If the target crashes before that, it loses the
+// progress together with the rows.
+func sessionSettings() []db.Setting {
+	return append(db.WriterSettings(), db.Set("synchronous_commit", "off"))
+}
+
 // acquireSQL sets up the replication origin $1 for the session and selects its progress, or NULL if the
 // lock condition is false.
 const acquireSQL = `SELECT CASE WHEN %s THEN pg_catalog.concat(pg_catalog.pg_replication_origin_session_setup($1),
@@ -89,9 +95,7 @@ func (s *Session) acquire(ctx context.Context) (err error) {
 		locks = "true"
 	}
 	got := db.Ask(ctx, s.conn,
-		// Commits become durable with the flush at the end. If the target crashes before that, it loses the progress
-		// together with the rows.
-		db.Configuring(s.conn, append(db.WriterSettings(), db.Set("synchronous_commit", "off"))),
+		db.Configuring(s.conn, sessionSettings()),
 		db.Statement{SQL: fmt.Sprintf(acquireSQL, locks), Params: [][]byte{[]byte(s.Target.OriginName)}},
 		db.Statement{SQL: db.OriginsQuery})
 	settings, taken, origins := got[0], got[1], got[2]

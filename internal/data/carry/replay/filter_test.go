@@ -214,3 +214,5 @@ func (s *script) Record(context.Context, wal.Tuple) error { return nil }
 func (s *script) KeepOrder(context.Context, wal.After, bool) error { return nil }
 
 func (s *script) Subscribed(context.Context, topology.TableName) (bool, error) { return false, nil }
+
+func (s *script) Run(context.Context, apply.Queued) error { return nil }

@@ -91,6 +91,9 @@ func (r *replay) place(ctx context.Context, f *relation) error {
 	if err := r.learn(ctx, f.rel.Table); err != nil {
 		return err
 	}
+	if err := r.learnInterim(ctx, f); err != nil {
+		return err
+	}
 	if !r.tables[f.rel.Table] && !r.tables[f.now.Rel.Table] {
 		return nil
 	}
@@ -103,14 +106,12 @@ func (r *replay) place(ctx context.Context, f *relation) error {
 		return err
 	}
 	doubt := m.doubt()
-	switch queued := r.gap.Queue.Name != ""; {
-	case queued && use == applied && m.awaitsDDL(r.check.originIDs):
-		f.named, r.follower.unfinished = f.rel, r.unfinished(f, "it was altered on "+r.gap.Source)
+	switch {
 	case doubt == "" && m.unclear() == nil:
 		r.adopt(m)
 	case use == watched && r.touched.Tables[f.now.Rel.Table] == nil:
 		f.ignore()
-	case queued: // the target may be between two steps of a migration in the gap
+	case r.hasQueue(): // the target may be between two steps of a migration in the gap
 		f.ignore()
 		f.skipped, r.follower.unfinished = true, r.obstacle(m, doubt)
 		if use == applied {

@@ -253,3 +253,5 @@ func (b *builder) Record(context.Context, wal.Tuple) error { return nil }
 func (b *builder) KeepOrder(context.Context, wal.After, bool) error { return nil }
 
 func (b *builder) Subscribed(context.Context, topology.TableName) (bool, error) { return false, nil }
+
+func (b *builder) Run(context.Context, apply.Queued) error { return nil }

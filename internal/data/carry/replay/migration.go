@@ -102,17 +102,6 @@ func (m migration) unclear() error {
 	return m.now.Unclear
 }
 
-// awaitsDDL reports, for an engine that replicates DDL, whether the target's table is still as it was logged
-// because the migration comes later in the gap. lost lists the replication origins under which the source applied
-// the origin node's transactions.
-func (m migration) awaitsDDL(lost []uint32) bool {
-	later := slices.ContainsFunc(m.now.By, func(a wal.Alteration) bool {
-		return a.At > m.at && slices.Contains(lost, uint32(a.Origin)) //nolint:gosec // an OID
-	})
-	_, err := wal.Bind(m.node, m.rel, m.old)
-	return err == nil && (later || m.lacks() != "")
-}
-
 // forTarget returns the relation with the names to use on the target. A column that only the source has dropped so far still
 // receives its values, because it may be NOT NULL.
 func (m migration) forTarget() *wal.Relation {

@@ -13,12 +13,23 @@ import (
 )
 
 // If the target subscribes to Healer's DDL journal, the gap contains schema changes (records) in order with the row changes.
+// So it does with the queue of pglogical or Spock; see queue.go.
+//
 // The target's tables then go through the same definitions as those in the WAL, so a change is applied under its logged names,
 // unless the target's table has been altered since. The keys of such a change may be meaningless after later DDL; its table is
 // then compared in full instead.
 
 // journaled reports whether the target subscribes to the DDL journal.
 func (r *replay) journaled() bool { return r.tables[schema.Journal()] }
+
+// carriesDDL reports whether the gap may contain schema changes.
+func (r *replay) carriesDDL() bool { return r.journaled() || r.hasQueue() }
+
+// unbind forgets which of the target's tables the relations belong to, because DDL is about to run there.
+func (r *replay) unbind() {
+	r.relations = wal.PerRelation[relation]{}
+	clear(r.latest)
+}
 
 // record handles a row of the DDL journal.
 func (r *replay) record(ctx context.Context, m *wal.Change) error {
@@ -33,8 +44,7 @@ func (r *replay) record(ctx context.Context, m *wal.Change) error {
 		return err
 	}
 	r.tx.bytes += int64(len(m.Raw))
-	r.relations = wal.PerRelation[relation]{}
-	clear(r.latest)
+	r.unbind()
 	return r.target.Record(ctx, m.New)
 }
 
@@ -73,14 +83,14 @@ func (m migration) asLogged() bool {
 	return m.lacks() != "" || m.old.Named <= m.at && !slices.ContainsFunc(m.old.Columns, func(c schema.Column) bool { return c.Altered > m.at })
 }
 
-// placeAsLogged does the work of place when the target subscribes to the journal. It handles a relation that has
+// placeAsLogged does the work of place when the gap may contain schema changes. It handles a relation that has
 // since been renamed on the source, or whose table on the target may already be further altered. It reports whether
 // it has placed the relation.
 func (r *replay) placeAsLogged(m migration) bool {
 	switch f := m.relation; {
-	case !r.journaled():
+	case !r.carriesDDL():
 		return false
-	case r.tx.apply && m.asLogged():
+	case r.tx.apply && (m.asLogged() || r.awaitsQueued(m)):
 		f.named = f.rel
 		if f.migrated() {
 			r.compareWithoutKeys(f)
@@ -102,17 +112,17 @@ func (r *replay) skipRelation(f *relation) {
 	}
 }
 
-// outdated reports whether err can be ignored: the target need not apply the change, and it failed only because journal records
+// outdated reports whether err can be ignored: the target need not apply the change, and it failed only because schema changes
 // have altered the table since.
 func (r *replay) outdated(err error) bool {
 	f, is := errors.AsType[*topology.Fault](err)
-	return is && r.journaled() && !r.tx.apply && slices.Contains([]string{"table_missing", "column_missing", "no_usable_key"}, f.Code)
+	return is && r.carriesDDL() && !r.tx.apply && slices.Contains([]string{"table_missing", "column_missing", "no_usable_key"}, f.Code)
 }
 
 // verifyLastApplied checks, before any of its changes is skipped, whether the target really committed the transaction at which
 // an earlier attempt ended.
 func (r *replay) verifyLastApplied(ctx context.Context) error {
-	if r.tx.inGap && r.tx.lsn == r.applied && r.journaled() {
+	if r.tx.inGap && r.tx.lsn == r.applied && r.carriesDDL() {
 		return r.enter(ctx)
 	}
 	return nil
@@ -140,6 +150,9 @@ func (r *replay) checkKey(f *relation, b *apply.Table) {
 // reviseKeys runs after the target has applied all schema changes. Where these have invalidated a table's touched keys, it
 // schedules a full comparison instead.
 func (r *replay) reviseKeys(ctx context.Context, s *apply.Session) error {
+	if err := r.compareCreated(ctx); err != nil {
+		return err
+	}
 	if r.recorded {
 		s.ForgetTables()
 		for name := range r.touched.Tables {
@@ -147,6 +160,10 @@ func (r *replay) reviseKeys(ctx context.Context, s *apply.Session) error {
 				r.whole[name] = false // its keys may still be valid
 			}
 		}
+	}
+	partial, err := r.partial(ctx)
+	if err != nil {
+		return err
 	}
 	for _, name := range slices.Collect(maps.Keys(r.whole)) {
 		tab, err := s.Table(ctx, name)
@@ -157,7 +174,7 @@ func (r *replay) reviseKeys(ctx context.Context, s *apply.Session) error {
 			continue
 		}
 		r.touched.Forget(name)
-		if tab != nil {
+		if tab != nil && !slices.Contains(partial, name) {
 			r.compareWhole(tab)
 		}
 	}

@@ -18,6 +18,7 @@ type target interface {
 	Start(lsn topology.LSN, micros int64, same int)
 	Change(ctx context.Context, c *apply.Change) error
 	Record(ctx context.Context, row wal.Tuple) error
+	Run(ctx context.Context, q apply.Queued) error
 	KeepOrder(ctx context.Context, after wal.After, last bool) error
 	Subscribed(ctx context.Context, name topology.TableName) (bool, error)
 	Finish(ctx context.Context) error
@@ -155,10 +156,12 @@ type replay struct {
 	relations wal.PerRelation[relation]
 	// latest has the last binding of each of the target's tables.
 	latest map[topology.TableName]*apply.Table
-	// recorded is set once the stream has contained a journal record. Tables that map to true in whole are
-	// compared in full, not by key.
+	// recorded is set once the stream has contained a journal record or a queued message. Tables that map to true in
+	// whole are compared in full, not by key.
 	recorded bool
 	whole    map[topology.TableName]bool
+	// queuedAt has the commit timestamps of the gap's queued messages.
+	queuedAt []string
 	// last is the origin LSN of the origin's last transaction in the stream so far.
 	last topology.LSN
 	// newest is the latest commit timestamp among the origin's transactions so far.
@@ -290,7 +293,7 @@ func (r *replay) handle(ctx context.Context, m *wal.Change) error {
 		}
 	}
 	switch {
-	case r.gap.Queue.Name != "" && f.named.Table == r.gap.Queue:
+	case r.hasQueue() && f.named.Table == r.gap.Queue:
 		return r.queued(ctx, f.named, m)
 	case r.tx.inGap:
 		return r.carry(ctx, f, m)

@@ -68,23 +68,6 @@ func (r *replay) touch(c *apply.Change, id []byte) {
 	note(id, false)
 }
 
-// queued passes a message from the engine's queue to Gap.Take, if it is in the gap and the target has not received it.
-func (r *replay) queued(ctx context.Context, rel *wal.Relation, m *wal.Change) error {
-	if m.Kind != wal.MsgInsert || !r.tx.apply || r.gap.Take == nil {
-		return nil
-	}
-	row := map[string]string{}
-	for i, c := range rel.Columns {
-		if m.New[i].Kind == wal.DatumText {
-			row[c.Name] = string(m.New[i].Text)
-		}
-	}
-	if err := r.target.Drain(ctx); err != nil {
-		return err
-	}
-	return r.gap.Take(ctx, r.tx.lsn, row)
-}
-
 // leftOut counts a row change in the gap whose table the target does not replicate from the origin.
 func (r *replay) leftOut(f *relation) {
 	if r.tx.inGap && !f.unkeyed {

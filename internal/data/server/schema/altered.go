@@ -31,6 +31,15 @@ func Renamed(ctx context.Context, conn *pgconn.PgConn, since int64) ([]topology.
 WHERE y.oid = c.reltype AND y.xmin <> s.xmin AND pg_xact_commit_timestamp(y.xmin) > $1::timestamptz)`, []byte(db.Timestamp(since)))
 }
 
+// createdAt is a condition: table c was created at one of the commit timestamps $1.
+const createdAt = `EXISTS (SELECT FROM pg_attribute s WHERE s.attrelid = c.oid AND s.attnum = -1
+AND pg_xact_commit_timestamp(s.xmin) = ANY ($1::timestamptz[]))`
+
+// CreatedAt lists the tables that were created by transactions with the given commit timestamps.
+func CreatedAt(ctx context.Context, conn *pgconn.PgConn, times []string) ([]topology.TableName, error) {
+	return tablesWhere(ctx, conn, createdAt, db.TextArray(times))
+}
+
 // ByCreation lists all tables in the order of their creation.
 func ByCreation(ctx context.Context, conn *pgconn.PgConn) ([]topology.TableName, error) {
 	return tablesWhere(ctx, conn, "true")
