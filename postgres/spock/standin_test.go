@@ -26,6 +26,7 @@ func TestObserve(t *testing.T) {
 			Name: "sub_n2_n1", ID: 4000000001, Provider: "n1", Enabled: true, Origin: s.origin, Slot: s.origin,
 			Publications: []string{"default", "default_insert_only", "ddl_sql"}, Worker: topology.WorkerNone,
 			Progress: 0x300, Replayed: crash, Writer: idN1, Enable: "SELECT spock.sub_enable('sub_n2_n1', false)",
+			Halted: true, // its origin is behind the id's, and it has no worker
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
 			s.Errorf("subscription to n1 (-want +got):\n%s", diff)
