@@ -95,6 +95,31 @@ func TestSpockSendsTheRestOfItsGap(t *testing.T) {
 	sendsTheRest(t, localpg.Spock)
 }
 
+// No subscription may deliver a tail that is left out, so the laggard has to wait, but only the laggard.
+func TestStuckLaggardGetsNoTail(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := newCluster(t, localpg.Options{Schema: []string{"DROP FUNCTION receive CASCADE"}}, nil) // it writes
+	c.cfg.Writers = config.WritersPrimary
+	c.startWithPrimary()
+	const writing = "SET TRANSACTION READ WRITE; "
+	c.script("n3", writing+"ALTER TABLE entry ADD CONSTRAINT refuses CHECK (no <> 10)")
+	c.lag(20)
+	c.Mesh.Link("n1", "n2").Cut()
+	c.Exec("n1", "INSERT INTO entry VALUES ('tail', 1, '{}')")
+	c.Must(c.Mesh.Kill(t.Context(), "n1"))
+	c.failsAt("refuses")
+	c.passes("n2", "/primary")
+	c.Must(c.Mesh.Heal())
+	c.Must(c.Mesh.Node("n1").Start(t.Context()))
+	c.selects("SELECT bool_and(subenabled) FROM pg_subscription", "true", "n2")
+	c.selects("SELECT count(*) FROM entry", "20", "n1", "n2")
+	c.script("n3", writing+"ALTER TABLE entry DROP CONSTRAINT refuses")
+	c.rejoined("n1")
+	c.selects("SELECT count(*) FROM entry", "20")
+	c.equal("n1", "n2", "n3")
+}
+
 // The step would try again for hours.
 func TestStalledRecoveryKeepsNoNodeOut(t *testing.T) {
 	pgtest.Exhaustive(t)

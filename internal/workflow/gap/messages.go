@@ -58,7 +58,8 @@ func (c *replaying) Translate(ctx context.Context, lsn topology.LSN, row map[str
 	done, mark, err := c.r.engine.DoneAfter(ctx, target, lost, lsn, c.messages.marks)
 	c.messages.marks++
 	if err != nil || done {
-		return apply.Queued{}, err
+		// Only a commit with a transaction ID moves the progress, and keeps the lost node from sending the message again.
+		return apply.Queued{SQL: "SELECT pg_catalog.pg_current_xact_id()"}, err
 	}
 	confirm := "SELECT pg_replication_origin_create(" + postgres.Literal(mark) + ")"
 	if c.messages.first == nil {
