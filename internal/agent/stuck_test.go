@@ -180,7 +180,7 @@ func TestPglogicalSendsOnlyTheDDLThatIsNotDone(t *testing.T) {
 		return nil
 	})
 	paste("b")
-	c.rejoined("n1")
+	c.leftovers(0, "n2", "n3")
 	c.selects("SELECT count(*) FROM a, b, c", "0")
 }
 
