@@ -189,8 +189,7 @@ const committed = `EXISTS (
 			SELECT FROM spock.exception_log e WHERE e.remote_commit_ts = d.at AND e.xmin = (x % 4294967296)::text::xid))`
 
 // Missed reads the rows from what Spock logs of each change of the transaction. A tuple is a list of
-// columns with their values; the old one is there if the key was changed. To a row that was put there
-// Spock would add a difference that is in it already, so tables with delta_apply_function are left out.
+// columns with their values; the old one is there if the key was changed.
 func (Dialect) Missed(name string) string {
 	return `SELECT coalesce(jsonb_agg(DISTINCT jsonb_build_object('schema', e.table_schema, 'name', e.table_name, 'columns', k.columns, 'key', k.key,
 		'at', (extract(epoch FROM d.at) * 1000000)::bigint,
@@ -203,8 +202,7 @@ func (Dialect) Missed(name string) string {
 		FROM unnest(i.indkey::int2[]) WITH ORDINALITY p(attnum, at)
 		JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = p.attnum
 		JOIN jsonb_array_elements(coalesce(e.remote_old_tup, e.remote_new_tup)) v ON v ->> 'attname' = a.attname::text) k
-	WHERE s.sub_name = ` + postgres.Literal(name) + ` AND e.operation = 'UPDATE' AND e.error_message LIKE '%did not find row%' AND k.known = i.indnkeyatts
-	AND NOT EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = i.indrelid AND a.attoptions::text LIKE '%delta_apply_function%')`
+	WHERE s.sub_name = ` + postgres.Literal(name) + ` AND e.operation = 'UPDATE' AND e.error_message LIKE '%did not find row%' AND k.known = i.indnkeyatts`
 }
 
 // Resolve writes rows of spock.exception_status, which Spock itself leaves empty. Output

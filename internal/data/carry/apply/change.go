@@ -137,7 +137,7 @@ func (c *Change) Shape(buf []byte) []byte {
 
 // adds reports whether an UPDATE applies column i of the stream as a delta (Spock's delta_apply), by adding new minus old. If
 // the old value was not logged, the column gets the new value, as in Spock (build_delta_tuple in src/spock_apply_heap.c). If
-// the existing row is newer and is kept, the later comparison replaces it with the source's row, which has both changes.
+// the existing row is newer and is kept, the later comparison adds the difference.
 func (c *Change) adds(i int) bool {
 	return c.Kind == wal.MsgUpdate && c.Table.Columns[i].DeltaApply && i < len(c.Old) && c.Old[i].Kind == wal.DatumText &&
 		c.writes(i) && c.New[i].Kind == wal.DatumText

@@ -27,6 +27,8 @@ type Situation struct {
 	Lots [][]Version
 	// Duplicate is set if live nodes have inserted different rows with this key.
 	Duplicate bool
+	// SumsDiffer is set if the versions differ in a delta-apply column that cannot be corrected.
+	SumsDiffer bool
 	// Strict leaves a row undecided if deciding it would take an assumption.
 	Strict bool
 	// Source names a node whose version always wins. Prefer names a node whose version wins when there is no evidence.
@@ -81,6 +83,9 @@ func (s Situation) orChosen(decide func(Situation) Verdict) Verdict {
 		return undecided(SharedSequence)
 	}
 	d := decide(s)
+	if deleted := d.Winner < 0 && !d.Reason.Undecided(); s.SumsDiffer && !deleted {
+		d = UnknownSum()
+	}
 	switch at := slices.Index(s.Names, s.Prefer); {
 	case at >= 0 && (d.Reason.Undecided() || d.Reason.Assumed() && s.Fork == nil): // of two histories, one would lose all its new rows
 		return s.chosen(at, Chosen)

@@ -1,6 +1,10 @@
 package conflict
 
-import "healer/internal/data/keyset"
+import (
+	"slices"
+
+	"healer/internal/data/keyset"
+)
 
 // Verdict is the decision about a row that differs.
 type Verdict struct {
@@ -24,6 +28,8 @@ const (
 	ByPolicy Reason = "conflict_policy"
 	// ByColumn: each column has the value of the last write that changed it.
 	ByColumn Reason = "by_column"
+	// ByDelta: a delta-apply column is corrected by the transactions that a node has missed or applied twice.
+	ByDelta Reason = "delta_apply"
 	// ByDeletion: the WAL shows a deletion that the policy prefers to every version.
 	ByDeletion Reason = "logged_deletion"
 	// NotReceived: nodes lack the row, and have not deleted it since it was written.
@@ -68,12 +74,22 @@ const (
 	SameWrite Reason = "same_write"
 	// SharedSequence: they are different rows that got the same number from a sequence; see SharedNumber.
 	SharedSequence Reason = "shared_sequence"
+	// SumUnknown: a delta-apply column differs, and the WAL does not show which transactions each node has missed.
+	SumUnknown Reason = "sum_unknown"
 )
 
 // Undecided reports whether the reason means that the winner is unknown.
 func (r Reason) Undecided() bool {
-	return r == TimeUnknown || r == DeletionUnknown || r == SameWrite || r == SharedSequence
+	return slices.Contains([]Reason{TimeUnknown, DeletionUnknown, SameWrite, SharedSequence, SumUnknown}, r)
 }
+
+// Dictated reports whether an operator or the history of the primaries has chosen the whole row.
+func (r Reason) Dictated() bool {
+	return slices.Contains([]Reason{Chosen, KeptSide, Undone, ByPrimary, LeftOut}, r)
+}
+
+// UnknownSum returns the verdict for a row with a delta-apply column that cannot be corrected.
+func UnknownSum() Verdict { return undecided(SumUnknown) }
 
 // Assumed reports whether the winner was chosen on an assumption.
 func (r Reason) Assumed() bool { return r == AssumedMissing || r == AssumedChange }

@@ -45,6 +45,8 @@ type History struct {
 	// byColumn lists the tables for which changes to individual columns are kept, using at most mostBytes.
 	byColumn  []topology.TableName
 	mostBytes int
+	// mostEntries limits entries, the number of changes to delta-apply columns that are kept.
+	mostEntries int
 	// recent, if set, has only the end of the same WAL.
 	recent *History
 
@@ -55,6 +57,8 @@ type History struct {
 	until   topology.LSN
 	problem error
 	since   func(topology.TableName) time.Time
+	begins  time.Time
+	entries int
 	tables  map[uint32]*tableHistory
 	rows    int
 	orders  int
@@ -79,6 +83,7 @@ type tableHistory struct {
 	orders map[uint64]*rowOrder
 	// columns is nil unless the table's conflicts are resolved by column.
 	columns *columnHistory
+	sums    sumHistory
 	// truncated is the last TRUNCATE, which is older than everything in last.
 	truncated *change
 	// gaps is set if some changes were not recorded. A missing entry in last then proves nothing.
@@ -105,7 +110,10 @@ type change struct {
 // NewHistory returns a History of the WAL that open reads. connect opens a session on the same node. byColumn lists the tables
 // whose conflicts are resolved by column.
 func NewHistory(open OpenLog, connect func(context.Context) (*pgconn.PgConn, error), byColumn ...topology.TableName) *History {
-	return &History{open: open, connect: connect, seed: maphash.MakeSeed(), limit: mostRows, byColumn: byColumn, mostBytes: mostColumnBytes}
+	return &History{
+		open: open, connect: connect, seed: maphash.MakeSeed(), byColumn: byColumn,
+		limit: mostRows, mostBytes: mostColumnBytes, mostEntries: mostEntries,
+	}
 }
 
 // Problem returns the error from the last attempt to read the WAL, or nil.
@@ -139,12 +147,8 @@ func (n Node) consult(ctx context.Context, tab *schema.Table, columns []schema.K
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	hash := newKeyHash(h.seed, columns)
-	current := !n.Seen.IsZero() && h.opened.After(n.Seen) || timesOnly && h.endsWith(relation, hash, keys, versions)
-	if !current || h.problem != nil {
-		h.opened = time.Now()
-		h.problem = h.readOn(ctx, n, nil)
-	}
-	if h.problem != nil {
+	current := timesOnly && h.problem == nil && h.endsWith(relation, hash, keys, versions)
+	if !current && !h.readAfter(ctx, n) {
 		return ctx.Err()
 	}
 	t, since := h.table(relation), int64(0)
@@ -178,6 +182,16 @@ func (n Node) consult(ctx context.Context, tab *schema.Table, columns []schema.K
 		}
 	}
 	return nil
+}
+
+// readAfter reads on unless that was done after n.Seen, and reports whether the WAL could be read.
+func (h *History) readAfter(ctx context.Context, n Node) bool {
+	current := !n.Seen.IsZero() && h.opened.After(n.Seen)
+	if !current || h.problem != nil {
+		h.opened = time.Now()
+		h.problem = h.readOn(ctx, n, nil)
+	}
+	return h.problem == nil
 }
 
 func (n Node) oidOf(ctx context.Context, tab *schema.Table) (uint32, error) {
@@ -271,6 +285,7 @@ func (h *History) restart(t *tableHistory, truncated *change) {
 	h.orders, t.orders = h.orders-len(t.orders), nil
 	t.truncated, t.gaps = truncated, truncated == nil
 	h.forgetColumns(t.columns, h.latest)
+	h.forgetSums(t, h.latest)
 }
 
 // keyHash hashes the keys of a table, whatever the order of their columns.

@@ -49,6 +49,7 @@ func (h *History) readOn(ctx context.Context, n Node, tail *collector) (err erro
 	defer func() { _ = log.Stream.Close(context.WithoutCancel(ctx)) }() // everything was read, or there is another error
 	if h.until == 0 || log.From != h.until {
 		h.since, h.tables, h.rows, h.orders, h.bytes, h.latest = log.Since, map[uint32]*tableHistory{}, 0, 0, 0, 0
+		h.begins, h.entries = log.Begins, 0
 	}
 	h.until = 0 // after an error, start over: a change read twice would seem to follow later ones
 	if err := h.watchColumns(ctx, n.Conn); err != nil {
@@ -174,6 +175,10 @@ func (r *reader) row(t *tableHistory, m *wal.Change) {
 	if m.Kind == wal.MsgDelete && old == nil || m.Kind != wal.MsgDelete && key == nil {
 		r.restart(t, nil) // it may be any row
 		r.collect(t, nil, &wal.Change{})
+		return
+	}
+	r.recordSums(t, m, old, key)
+	if _, corrects := db.Corrected(m.Tx.OriginLSN); r.repair && corrects { // the row keeps its last write
 		return
 	}
 	c := r.tx

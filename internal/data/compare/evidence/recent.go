@@ -12,6 +12,7 @@ import (
 // WithRecent lets h answer Unfollowed from the end of the node's WAL, which open reads. It returns h.
 func WithRecent(h *History, open OpenLog) *History {
 	h.recent = NewHistory(open, h.connect)
+	h.recent.mostEntries = mostRecentEntries
 	return h
 }
 

@@ -157,6 +157,9 @@ func (m *Reconciliation) Survey(ctx context.Context, seen topology.Observation) 
 			m.note("table %s: %s", t.Table, n)
 		}
 	}
+	if len(m.withSums()) > 0 && m.DryRun {
+		m.note("delta-apply columns are corrected once replication has resumed, and are not counted here")
+	}
 	if len(m.misled) > 0 && m.DryRun {
 		m.note("before replication from %s was stopped, its changes were applied to different rows with the same keys; those rows would be restored first, and are not counted here", m.Node)
 	}
@@ -227,7 +230,10 @@ func (m *Reconciliation) Joined(ctx context.Context, seen topology.Observation, 
 	if err := applied(ctx); err != nil {
 		return err
 	}
-	return m.pass(ctx, true)
+	if err := m.pass(ctx, true); err != nil {
+		return err
+	}
+	return m.correctSums(ctx)
 }
 
 // pass surveys the rows written since the last pass, and writes all pending repairs unless that would violate a constraint.

@@ -26,7 +26,7 @@ FROM pg_stat_activity a WHERE datname = current_database() AND usename <> sessio
 
 // ForeignLockHolders returns the LockHolders on a server of the cluster with these nodes. With end it terminates those that it may.
 func ForeignLockHolders(ctx context.Context, s *postgres.Server, nodes []string, end bool) (found []LockHolder, _ error) {
-	keys := []int64{topology.RecoveryLock(db.DuplicatesLock)}
+	keys := []int64{topology.RecoveryLock(db.DuplicatesLock), topology.RecoveryLock(db.SumsLock)}
 	for _, node := range nodes {
 		keys = append(keys, topology.RecoveryLock(node), topology.RelayLock(node))
 	}

@@ -170,15 +170,15 @@ func (r reader) stream(ctx context.Context, t topology.Trail, s start) (evidence
 		postgres.Hangup(conn)
 		return evidence.Log{}, err
 	}
-	return evidence.Log{Stream: stream, From: s.at, Until: t.Now.LSN, Since: since(t, s.at, c)}, nil
-}
-
-// since returns Log.Since for a log that begins at from.
-func since(t topology.Trail, from topology.LSN, c engine.Coverage) func(topology.TableName) time.Time {
 	begins := t.Now.At
-	if from <= t.Marked.LSN {
+	if s.at <= t.Marked.LSN {
 		begins = t.Marked.At
 	}
+	return evidence.Log{Stream: stream, From: s.at, Until: t.Now.LSN, Begins: begins, Since: since(begins, c)}, nil
+}
+
+// since returns Log.Since for a log that begins at that time.
+func since(begins time.Time, c engine.Coverage) func(topology.TableName) time.Time {
 	return func(table topology.TableName) time.Time {
 		entered, whole := c.Entered[table]
 		if !whole || entered.After(begins) {

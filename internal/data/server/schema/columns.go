@@ -1,6 +1,9 @@
 package schema
 
 import (
+	"slices"
+	"strings"
+
 	"healer/internal/data/server/db"
 )
 
@@ -15,7 +18,7 @@ SELECT c.relkind = 'p', a.attname, pg_catalog.format_type(a.atttypid, -1),
            AND CASE c.relreplident WHEN 'd' THEN i.indisprimary ELSE i.indisreplident END)
        END,
        (SELECT n.nspname FROM pg_catalog.pg_namespace n WHERE n.oid = op.oprnamespace), op.oprname,
-       EXISTS (SELECT FROM pg_catalog.unnest(a.attoptions) AS o(option) WHERE pg_catalog.starts_with(o.option, 'delta_apply_function=')),
+       (SELECT o.option FROM pg_catalog.unnest(a.attoptions) AS o(option) WHERE pg_catalog.starts_with(o.option, 'delta_apply_function=')),
        ` + AlteredAt("a") + `,
        (SELECT ` + AlteredAt("s") + ` FROM pg_catalog.pg_attribute s WHERE s.attrelid = c.oid AND s.attnum = -1),
        (SELECT ` + AlteredAt("y") + ` FROM pg_catalog.pg_type y WHERE y.oid = c.reltype),
@@ -49,9 +52,11 @@ func (t *Table) parseColumns(rows db.Rows) error {
 		t.Partitioned, t.HasReplicaIdentity = db.IsTrue(r[0]), db.IsTrue(r[5])
 		c := Column{
 			Name: string(r[1]), Type: string(r[2]), Generated: db.IsTrue(r[3]), GeneratedAlways: db.IsTrue(r[4]),
-			EqualityOperator: operator(r[6], r[7]), DeltaApply: db.IsTrue(r[8]), BuiltinType: string(r[12]), NotNull: db.IsTrue(r[13]),
+			EqualityOperator: operator(r[6], r[7]), DeltaApply: r[8] != nil, BuiltinType: string(r[12]), NotNull: db.IsTrue(r[13]),
 			Nondeterministic: db.IsTrue(r[14]),
 		}
+		c.ExactSum = strings.EqualFold(string(r[8]), "delta_apply_function=spock.delta_apply") &&
+			slices.Contains([]string{"int2", "int4", "int8", "numeric", "money"}, c.BuiltinType)
 		if err := db.Numbers(r[9:], &c.Altered, &t.Created, &t.Named); err != nil {
 			return err
 		}

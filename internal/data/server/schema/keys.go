@@ -53,13 +53,18 @@ func KeyArrays(keys []keyset.Key) [][]byte {
 // OneVersion renders the condition for one version of one row t; its parameters are
 // appended to params.
 func OneVersion(columns []KeyColumn, key keyset.Key, xmin string, params [][]byte) (string, [][]byte) {
-	conds := make([]string, 0, len(key)+1)
+	where, params := OneRow(columns, key, params)
+	params = append(params, []byte(xmin))
+	return where + " AND t.xmin = $" + strconv.Itoa(len(params)), params
+}
+
+// OneRow is like OneVersion for any version of the row.
+func OneRow(columns []KeyColumn, key keyset.Key, params [][]byte) (string, [][]byte) {
+	conds := make([]string, 0, len(key))
 	for i, k := range columns {
 		params = append(params, []byte(key[i]))
 		conds = append(conds, "t."+QuoteIdent(k.Name)+" "+k.EqualityOperator+" $"+strconv.Itoa(len(params)))
 	}
-	params = append(params, []byte(xmin))
-	conds = append(conds, "t.xmin = $"+strconv.Itoa(len(params)))
 	return strings.Join(conds, " AND "), params
 }
 

@@ -71,6 +71,8 @@ type Column struct {
 	// DeltaApply is set for a column that adds the difference made by an UPDATE instead of
 	// taking its value: an option that Spock's patches add to PostgreSQL.
 	DeltaApply bool
+	// ExactSum is set if it does so with Spock's own function, and without rounding.
+	ExactSum bool
 	// Altered is when the column was last altered, in microseconds since 2000; 0 if that is not known. See AlteredAt.
 	Altered int64
 }
@@ -82,6 +84,16 @@ func (t *Table) Column(name string) (Column, bool) {
 		return Column{}, false
 	}
 	return t.Columns[i], true
+}
+
+// Deltas returns the names of the delta-apply columns.
+func (t *Table) Deltas() (names []string) {
+	for _, c := range t.Columns {
+		if c.DeltaApply {
+			names = append(names, c.Name)
+		}
+	}
+	return names
 }
 
 // Writable returns the name of a column that an UPDATE may set.

@@ -29,7 +29,10 @@ func WithReplicated(p Policy, replicated Replicated) Policy {
 
 // closeReplaced counts busy rows as equal once they differ only by writes that are younger than the comparison.
 func (v *Verifier) closeReplaced(ctx context.Context, t *Compared, all []*Suspect) error {
-	if v.Policy.replicated == nil || t.Whole || t.fork != nil {
+	if v.Policy.replicated == nil || t.Whole {
+		return nil
+	}
+	if t.fork != nil && !t.doubtsSums {
 		return nil
 	}
 	var busy []*Suspect
@@ -65,6 +68,9 @@ func (s *Suspect) stillBusy() bool {
 		return false
 	}
 	s.busyRounds++
+	if len(s.Table.deltas) > 0 && !s.sums.known { // replication never replaces a sum
+		return false
+	}
 	mayNeedMerge := s.crossed && s.doubts > 0
 	return s.busyRounds >= busyAfter && s.Touch.LostClash == nil && !mayNeedMerge
 }

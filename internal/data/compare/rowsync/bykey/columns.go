@@ -36,9 +36,11 @@ func (v *Verifier) mergesColumns(t *Compared) bool {
 // MergesColumns reports whether the table's conflicts are resolved by column.
 func (t *Compared) MergesColumns() bool { return t.byColumn }
 
+func (t *Compared) doubtsEqual() bool { return t.byColumn || t.doubtsSums }
+
 // doubt flags the row to be examined even if it is equal on all nodes.
 func (s *Suspect) doubt() {
-	if s.Table.byColumn {
+	if s.Table.doubtsEqual() {
 		s.doubts = mostDoubts
 	}
 }

@@ -26,6 +26,8 @@ type Decision struct {
 	given *gate.Saved
 	// follows is set if earlier changes to individual columns may still be merged after this repair; see db.RepairFollows.
 	follows bool
+	// correction is set if amounts are added to the one loser's version, instead of replacing it.
+	correction *correction
 }
 
 // Refused returns why a constraint rejected the repair of the row, or nil.
@@ -86,6 +88,9 @@ func (v *Verifier) enqueue(ctx context.Context, t *Compared, all []*Decision, te
 	}
 	for _, m := range all {
 		m.Tried = true
+	}
+	if all[0].correction != nil {
+		return v.writeCorrections(ctx, all)
 	}
 	if !t.hasForeignKeys() {
 		return v.write(ctx, [][]*Decision{all})

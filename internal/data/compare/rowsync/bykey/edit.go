@@ -49,7 +49,7 @@ func (m *Decision) edit(at int, values [][]byte) edit {
 	case m.Winner < 0:
 		e.sql, e.params = r.delete(m.Key, old)
 	case old.Present:
-		e.sql, e.params = r.replace(m.Suspect, old, values)
+		e.sql, e.params = r.replace(m, old, values)
 	case m.given != nil: // including the columns that are not compared
 		columns := slices.DeleteFunc(r.Tab.Stored(), func(c string) bool { return !slices.Contains(m.given.Columns, c) })
 		e.sql, e.params = r.add(columns), m.given.ValuesOf(columns)
@@ -116,11 +116,11 @@ func (r *Replica) delete(key keyset.Key, old conflict.Version) (string, [][]byte
 
 // replace returns the UPDATE that overwrites the replica's version of the row. It sets the key too, because equal values may
 // have different texts, such as 1.00 and 1.
-func (r *Replica) replace(s *Suspect, old conflict.Version, values [][]byte) (string, [][]byte) {
+func (r *Replica) replace(m *Decision, old conflict.Version, values [][]byte) (string, [][]byte) {
 	var sets []string
 	var params [][]byte
-	for i, name := range s.Table.Columns {
-		if c, _ := r.Tab.Column(name); c.GeneratedAlways {
+	for i, name := range m.Table.Columns {
+		if c, _ := r.Tab.Column(name); c.GeneratedAlways || m.keeps(name) {
 			continue
 		}
 		params = append(params, values[i])
@@ -129,7 +129,7 @@ func (r *Replica) replace(s *Suspect, old conflict.Version, values [][]byte) (st
 	if len(sets) == 0 {
 		return "", nil
 	}
-	where, params := schema.OneVersion(r.Key, s.Key, old.Xmin, params)
+	where, params := schema.OneVersion(r.Key, m.Key, old.Xmin, params)
 	return "UPDATE " + r.Tab.Only() + " AS t SET " + strings.Join(sets, ", ") + " WHERE " + where, params
 }
 

@@ -69,6 +69,9 @@ func (v *Verifier) examine(ctx context.Context, t *Compared, all []*Suspect, eno
 func (t *Compared) checkTimestamps(ctx context.Context, all []*Suspect) error {
 	for _, s := range all {
 		s.Dated = slices.Clone(s.Versions)
+		for at, digest := range s.sums.others {
+			s.Dated[at].Digest = digest
+		}
 	}
 	keys := keysOf(all)
 	return t.ask(ctx, all, func(ctx context.Context, r *Replica, versions []*conflict.Version) error {
@@ -138,7 +141,7 @@ func (v *Verifier) Situation(s *Suspect) conflict.Situation {
 	out := conflict.Situation{
 		Versions: s.Dated, Names: s.Table.Names, Touch: s.Touch, Watched: v.contests, Lost: v.Touched.Origins,
 		Sources: slices.Clip(s.Touch.Holders), Partings: s.Table.partings, Fork: s.Table.fork, Lots: s.lots,
-		Strict: v.Policy.Strict, Source: v.Policy.Source, Prefer: v.Policy.Prefer,
+		Strict: v.Policy.Strict, Source: v.Policy.Source, Prefer: v.Policy.Prefer, SumsDiffer: s.sums.unknown,
 		Duplicate: v.Policy.Duplicate != nil && v.Policy.Duplicate(s.Table.Name, s.Key),
 	}
 	if v.Policy.deposal {

@@ -34,7 +34,7 @@ func (s *Suspect) onlySidesDiffer() bool {
 	if f == nil || s.Table.Whole || s.Versions == nil {
 		return false
 	}
-	if sides, knows := f.Ledger.(conflict.Separation); !knows || !sides.Separate() {
+	if !s.Table.separate() {
 		return false
 	}
 	var first *conflict.Version
@@ -50,6 +50,12 @@ func (s *Suspect) onlySidesDiffer() bool {
 	return true
 }
 
+// separate reports whether nothing is replicated between the two sides of the table's fork.
+func (t *Compared) separate() bool {
+	sides, knows := t.fork.Ledger.(conflict.Separation)
+	return knows && sides.Separate()
+}
+
 // chosen returns the node whose version of the row an operator has chosen, or "" if the row is to be deleted.
 func (s *Suspect) chosen() (node string, ok bool) {
 	if f := s.Table.fork; f != nil && len(f.Chosen) > 0 {
@@ -62,6 +68,9 @@ func (s *Suspect) chosen() (node string, ok bool) {
 // survivor that loses a row is never just catching up, because somebody may have emptied the returned node in order to refill it.
 // A change by the survivors that is merely inferred does not count either, unless the returned node has lost no transactions.
 func (m *Decision) catchesUp(at int) bool {
+	if m.correction != nil {
+		return true
+	}
 	f := m.Table.fork
 	if f == nil {
 		return false

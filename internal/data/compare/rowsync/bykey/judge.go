@@ -77,9 +77,13 @@ func (v *Verifier) judge(ctx context.Context, t *Compared, suspects []*Suspect) 
 		switch {
 		case s.agreed():
 			s.closeEqual()
-		case s.barriers >= s.barriersNeeded(): // else it is being written, or may be
+		case s.confirmed(): // else it is being written, or may be
 			confirmed = append(confirmed, s)
 		}
+	}
+	confirmed, err = v.settleSums(ctx, t, suspects, confirmed)
+	if err != nil {
+		return err
 	}
 	if err := v.closeReplaced(ctx, t, suspects); err != nil {
 		return err
@@ -154,6 +158,7 @@ func (v *Verifier) recordVerdict(s *Suspect, d conflict.Verdict) (repair bool) {
 	switch {
 	case d.Reason == conflict.SharedSequence:
 		s.problem, _ = v.Situation(s).SharedNumber()
+	case d.Reason == conflict.ByDelta: // nobody's write is lost
 	case v.Policy.Contested && !s.Table.Whole && d.Reason != conflict.Chosen && s.contested():
 		s.problem = errContested
 	}
@@ -183,6 +188,8 @@ func (s *Suspect) barriersNeeded() int {
 	return 1
 }
 
+func (s *Suspect) confirmed() bool { return s.barriers >= s.barriersNeeded() }
+
 func (s *Suspect) missing() bool {
 	return slices.ContainsFunc(s.Versions, func(v conflict.Version) bool { return !v.Present })
 }
@@ -191,7 +198,7 @@ func (s *Suspect) missing() bool {
 // deleted it. The other nodes will then get that change by replication. This excludes a row that was removed there to unblock an
 // apply worker, which replication would not bring back.
 func (s *Suspect) leftToStream(d conflict.Verdict) bool {
-	if s.Table.Whole {
+	if s.Table.Whole || d.Reason == conflict.ByDelta {
 		return false
 	}
 	deleted := d.Winner < 0 && !d.Reason.Undecided()

@@ -69,6 +69,7 @@ func (v *Verifier) Read(ctx context.Context, all []*Suspect) error {
 			for i, s := range p.rows {
 				if now := p.versions[i]; !slices.Equal(s.Versions, now) {
 					s.Versions, s.Dated, s.seen, s.barriers = slices.Clone(now), nil, seen, 0
+					s.sums.others, s.sums.unknown = nil, false
 				}
 			}
 		}

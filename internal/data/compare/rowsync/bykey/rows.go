@@ -298,7 +298,9 @@ func (v *Verifier) openSet(set RowSet, defined []*schema.Table) (*Compared, erro
 	}
 	if set.Columns != nil {
 		t.Columns = slices.DeleteFunc(t.Columns, func(c string) bool { return !slices.Contains(set.Columns, c) })
+		t.deltas = t.deltaColumns()
 	}
+	t.doubtsSums = v.doubtsSums(t)
 	if source := v.Policy.Source; source != "" && !slices.Contains(t.Names, source) {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "source_unknown", Node: source,

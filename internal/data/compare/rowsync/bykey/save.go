@@ -38,12 +38,7 @@ func (v *Verifier) save(ctx context.Context, t *Compared, all []*Decision) error
 			}
 		}
 		losing := slices.DeleteFunc(slices.Clone(all), func(m *Decision) bool { return !m.takesFrom(at) })
-		if t.Whole {
-			for _, m := range losing {
-				s.saved = append(s.saved, m.version(at, now, schema.KeyNames(r.Key), m.Key.Values()))
-			}
-			continue
-		}
+		losing = slices.DeleteFunc(losing, func(m *Decision) bool { return s.addKnown(m, at, now) })
 		columns := r.Tab.Stored() // a deletion also removes the columns that are not compared
 		err := r.rows(ctx, columns, at, suspectsOf(losing), func(i int, values [][]byte) error {
 			return s.add(ctx, losing[i], at, losing[i].version(at, now, columns, values))
@@ -53,6 +48,19 @@ func (v *Verifier) save(ctx context.Context, t *Compared, all []*Decision) error
 		}
 	}
 	return s.flush(ctx)
+}
+
+// addKnown adds the version that a replica loses if that need not be read, and reports whether it has.
+func (s *saving) addKnown(m *Decision, at int, now int64) bool {
+	switch t := m.Table; {
+	case t.Whole:
+		s.saved = append(s.saved, m.version(at, now, schema.KeyNames(t.On[at].Key), m.Key.Values()))
+	case m.correction != nil:
+		s.saved = append(s.saved, m.version(at, now, t.Columns, m.correction.before))
+	default:
+		return false
+	}
+	return true
 }
 
 // version returns the record of the version that a replica loses.

@@ -183,6 +183,7 @@ func (v *Verifier) open(name topology.TableName, columns []string, defined []*sc
 		t.Columns = slices.DeleteFunc(t.Columns, func(c string) bool { return !slices.Contains(touched.Sent, c) })
 	}
 	t.byColumn = v.mergesColumns(t)
+	t.deltas = t.deltaColumns()
 	return t, nil
 }
 

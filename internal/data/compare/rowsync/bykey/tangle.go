@@ -154,7 +154,9 @@ func (s *Survivor) rewrite(ctx context.Context, all []edit) error {
 			columns := e.replica().Tab.Stored()
 			sql, params = e.replica().add(columns), deleted[0].Rows[0] // columns that are not compared keep their values
 			for i, name := range e.Table.Columns {
-				params[slices.Index(columns, name)] = e.values[i]
+				if !e.keeps(name) {
+					params[slices.Index(columns, name)] = e.values[i]
+				}
 			}
 		}
 		batch.ExecParams(sql, params, nil, nil, nil)

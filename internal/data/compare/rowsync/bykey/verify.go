@@ -243,6 +243,9 @@ type Compared struct {
 	partings  []conflict.Parting
 	// byColumn is set if the table's conflicts are resolved by column; see columns.go.
 	byColumn bool
+	// deltas are the compared delta-apply columns; see deltas.go. doubtsSums is set if even equal ones are audited.
+	deltas     []string
+	doubtsSums bool
 }
 
 // Replica is a table on one survivor.
@@ -293,6 +296,7 @@ type Suspect struct {
 	// digests of the values that have been neither replaced nor equal since; see busy.go.
 	busyRounds int
 	unreplaced [][]string
+	sums       sumState
 }
 
 // Join prepares the peers' sessions, and returns a Verifier for them. The caller must call Release.

@@ -52,7 +52,7 @@ func (v *Verifier) doubtfulOf(ctx context.Context, sets []RowSet) ([]RowSet, err
 	out := make([]RowSet, len(sets))
 	for i, set := range sets {
 		for j, key := range set.Keys {
-			doubted := v.tables[i].byColumn && set.mayBeCrossed(j)
+			doubted := v.tables[i].doubtsEqual() && set.mayBeCrossed(j)
 			if !doubted && !parts[i][j/v.Policy.Batch].differs() {
 				continue
 			}
