@@ -28,7 +28,8 @@ type reader struct {
 // keyed is a relation in the WAL whose rows have a key.
 type keyed struct {
 	*wal.Binding
-	hash keyHash
+	hash   keyHash
+	deltas []int
 }
 
 // readOn reads the WAL from where the last read ended up to the present.
@@ -225,7 +226,7 @@ func (r *reader) identify(ctx context.Context, t *tableHistory) error {
 	if b == nil || b.Key == nil {
 		return nil
 	}
-	t.binding = &keyed{Binding: b, hash: newKeyHash(r.seed, b.Key)}
+	t.binding = &keyed{Binding: b, hash: newKeyHash(r.seed, b.Key), deltas: deltasOf(b)}
 	if t.key != nil && !slices.Equal(t.key, t.binding.hash.names) {
 		r.restart(t, nil)
 	}

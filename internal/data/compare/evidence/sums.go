@@ -111,14 +111,22 @@ func (n Node) OwnSums(ctx context.Context, since time.Time, found func(topology.
 	return nil
 }
 
+// deltasOf returns the positions of the delta-apply columns in the logged rows.
+func deltasOf(b *wal.Binding) (at []int) {
+	deltas := b.Tab.Deltas()
+	for i, c := range b.Rel.Columns {
+		if !c.Dropped && slices.Contains(deltas, c.Name) {
+			at = append(at, i)
+		}
+	}
+	return at
+}
+
 // recordSums records what a change has done to delta-apply columns. old and key are the row's keys before and after.
 func (r *reader) recordSums(t *tableHistory, m *wal.Change, old, key keyset.Key) {
 	b := t.binding
-	for i := range b.Columns {
-		if !b.Columns[i].DeltaApply {
-			continue
-		}
-		column := b.Columns[i].Name
+	for _, i := range b.deltas {
+		column := b.Rel.Columns[i].Name
 		e, counts := r.entry(m, i)
 		if !counts {
 			continue
