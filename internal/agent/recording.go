@@ -65,11 +65,16 @@ func (f *facts) failsToRecord(node string) bool {
 	return len(f.unrecorded[node]) > 0
 }
 
-// unrecording returns the nodes that still fail to record after recordingGrace.
-func (f *facts) unrecording(now time.Time) (nodes []string) {
+// unrecording returns the nodes that fail to record. With several writers that counts only after recordingGrace, since
+// their commits can wait for each other while they have no receivers.
+func (f *facts) unrecording(now time.Time, oneWriter bool) (nodes []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for node, why := range f.overdueRecording(now) {
+	failing := f.unrecorded
+	if !oneWriter {
+		failing = f.overdueRecording(now)
+	}
+	for node, why := range failing {
 		if len(why) > 0 {
 			nodes = append(nodes, node)
 		}

@@ -206,7 +206,7 @@ func (r *roleDriver) input() role.Input {
 	in.Probes = role.Probes{Server: s.Server(), Unwell: s.Unwell(), Absent: s.Absent(), Unanswered: s.Unanswered()}
 	in.Policy, in.Busy = r.policy(o.cfg), r.stores.Busy()
 	in.View, in.VoteUnsaved = r.member.View(), r.member.Unsaved() != nil
-	in.Unrecorded = o.facts.unrecording(in.World.Now)
+	in.Unrecorded = o.facts.unrecording(in.World.Now, in.Policy.OneWriter)
 	in.Now = time.Now()
 	b := &r.balancers
 	in.Balancers = role.Balancers{Any: b.Any(in.Now), Follow: b.Follow(in.Now), Elsewhere: b.Elsewhere(in.Now), Misled: b.Misled(in.Now)}

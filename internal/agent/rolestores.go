@@ -32,20 +32,21 @@ func (r *roleDriver) onStores(ctx context.Context, a role.Action) error {
 	}
 }
 
-// applyStored lets a single writer's changes win whatever the clocks say, as an apply worker does.
+// applyStored resolves conflicts as a recovery does. But a single writer's changes win whatever the clocks say, as with
+// an apply worker.
 func (r *roleDriver) applyStored(ctx context.Context, sub topology.Subscription) error {
 	began := time.Now()
 	obs, _ := r.observer().view.fresh()
 	own, _ := obs.Node(r.node)
 	repair := r.jobs().saved.repairs.Begin(repairs.Purpose{Work: permit.Work(planner.Recovery), Node: sub.Provider})
-	conflicts := conflict.LastUpdateWins
+	conflicts := conflict.Resolution(r.observer().cfg.Recovery.Conflicts).OrDefault()
 	if r.onlyPrimaryWrites() {
 		conflicts = conflict.ApplyRemote
 	}
 	applied, err := r.stores.Apply(ctx, sub, repair.Target(own, sub.Provider, sub, conflicts))
-	if applied > 0 {
+	if applied.Transactions > 0 {
 		r.log.Info("applied the commits of a lost node that this agent had stored on disk",
-			"of", sub.Provider, "transactions", applied, "took", time.Since(began))
+			"of", sub.Provider, "transactions", applied.Transactions, "conflicts", applied.Conflicts, "took", time.Since(began))
 	}
 	return err
 }

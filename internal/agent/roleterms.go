@@ -159,6 +159,9 @@ func (r *roleDriver) unmark(ctx context.Context, marks []primary.Mark, holds []p
 }
 
 func (r *roleDriver) forgetOvertaken(ctx context.Context, links []primary.Link) error {
+	if err := r.jobs().comparer.compareKeyless(ctx); err != nil {
+		return err
+	}
 	for _, l := range links {
 		for _, name := range l.Subscription.Overtaken {
 			if err := r.engine.ForgetMark(ctx, l.Node, l.Subscription.Provider, name); err != nil {

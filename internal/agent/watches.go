@@ -90,6 +90,28 @@ func (c *comparer) scheduleFullCheck(table topology.TableName, why string) {
 	c.watches.constraints.Unknown(table)
 }
 
+// keylessSQL selects the published tables whose rows can be updated although they have no primary key.
+const keylessSQL = `SELECT coalesce(jsonb_agg(DISTINCT jsonb_build_object('schema', n.nspname, 'name', c.relname)), '[]')
+	FROM pg_publication p, pg_get_publication_tables(p.pubname::text) t
+	JOIN pg_class c ON c.oid = t.relid JOIN pg_namespace n ON n.oid = c.relnamespace
+	WHERE (c.relreplident = 'f' OR c.relkind = 'p') AND n.nspname <> 'healer_ddl'
+		AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)`
+
+// compareKeyless has those tables compared in full after changes have overtaken others. No other comparison would
+// report their rows.
+func (c *comparer) compareKeyless(ctx context.Context) error {
+	if c.whole == nil {
+		return nil
+	}
+	var tables []topology.TableName
+	err := c.servers[c.node].JSON(ctx, &tables, keylessSQL)
+	for _, table := range tables {
+		c.whole.Owe(table, "it has no key, and changes were applied out of order")
+		c.whole.Retry()
+	}
+	return err
+}
+
 func (c *comparer) startWatches(ctx context.Context) {
 	if !c.witness {
 		c.background.Go(func() { c.watches.constraints.Run(ctx) })

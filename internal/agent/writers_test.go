@@ -116,3 +116,41 @@ func TestRecoveryIsReportedIfTheStoresLeaveItNothingToDo(t *testing.T) {
 		return err
 	})
 }
+
+func TestStoredCommitsObeyTheConflictPolicy(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	c := writersCluster(t, true)
+	c.stopAll()
+	c.cfg.Recovery.Conflicts = config.StopAtConflict
+	c.startAll()
+	c.selects(receivers, "2")
+	release := c.holdBack()
+	c.Mesh.Link("n2", "n1").Cut()
+	c.Must(<-c.commit("n2", "INSERT INTO wallet VALUES (4, 2)"))
+	c.Must(<-c.commit("n1", "INSERT INTO wallet VALUES (4, 1)"))
+	c.selects(balances, "1000 1000 1000 2", "n3")
+	c.Must(c.Mesh.Kill(t.Context(), "n1"))
+	release()
+	c.because("n2", "recovery.conflicts")
+	c.selects(balances, "1000 1000 1000 2", "n2", "n3")
+}
+
+func TestOvertakenTableWithoutAKeyIsReported(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	const schema = "CREATE TABLE tally (n int); ALTER TABLE tally REPLICA IDENTITY FULL"
+	c := newCluster(t, localpg.Options{Links: true, Schema: []string{schema}}, nil)
+	c.cfg.Schema = config.Schema{Heal: config.HealSchema, Triggers: true}
+	c.cfg.Verification = repairing()
+	c.startAll()
+	c.selects("SELECT healer_ddl.active() AND EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'tally'::regclass)", "true")
+	c.statusHas()
+	c.Must(c.Mesh.Follow(t.Context(), "n3", "n1", false))
+	c.Exec("n1", "INSERT INTO tally VALUES (1)")
+	c.selects("TABLE tally", "1", "n2")
+	c.Exec("n2", "DELETE FROM tally")
+	c.because("n3", "ahead of earlier ones")
+	c.Must(c.Mesh.Follow(t.Context(), "n3", "n1", true))
+	c.because("n3", "public.tally")
+}

@@ -43,7 +43,7 @@ func (s *step) refuseWhileOvertaken() {
 		", and those rows have not been compared yet"
 	s.answer.Findings = append(s.answer.Findings, topology.Finding{
 		Code: "rows_overtaken", Detail: s.node + what,
-		Remedy: "let that link catch up: agents then repair the tables with a key, and healer verify checks the others",
+		Remedy: "let that link catch up: agents then repair the tables with a key, and compare the others",
 	})
 	inOrder := func(node string) bool { return s.observed(node).Reachable && !term.Overtaken(s.observed(node)) }
 	if !s.overdue(&o.standstill, late) && slices.ContainsFunc(s.View.Fit, inOrder) {

@@ -16,25 +16,29 @@ import (
 	"healer/topology"
 )
 
+// Applied counts what Apply has done.
+type Applied struct{ Transactions, Conflicts int64 }
+
 // Apply gives the node what the stores of a fenced subscription have beyond its progress, and removes their marks. Receive must
 // have returned. Until Apply does, the subscription counts as busy.
-func (s *Stores) Apply(ctx context.Context, sub topology.Subscription, target apply.Target) (transactions int64, _ error) {
+func (s *Stores) Apply(ctx context.Context, sub topology.Subscription, target apply.Target) (applied Applied, _ error) {
 	presence, err := s.own().Session(ctx)
 	if err != nil {
-		return 0, err
+		return applied, err
 	}
 	defer postgres.Hangup(presence)
 	if _, err := db.Query(ctx, presence, "SELECT pg_catalog.set_config('application_name', $1, false)", fmt.Append(nil, term.ApplyingSession, sub.ID)); err != nil {
-		return 0, postgres.Wrap(s.Node, err)
+		return applied, postgres.Wrap(s.Node, err)
 	}
 	return s.applyAll(ctx, sub, target)
 }
 
 // applyAll may take the stores in any order, because each begins at or before the node's progress.
-func (s *Stores) applyAll(ctx context.Context, sub topology.Subscription, target apply.Target) (transactions int64, unread error) {
+func (s *Stores) applyAll(ctx context.Context, sub topology.Subscription, target apply.Target) (all Applied, unread error) {
 	for _, mark := range sub.Stores {
 		applied, err := s.applyOne(ctx, sub, target, mark)
-		transactions += applied
+		all.Transactions += applied.Transactions
+		all.Conflicts += applied.Conflicts
 		switch {
 		case errors.Is(err, store.ErrDamaged):
 			unread = &topology.Fault{
@@ -42,30 +46,30 @@ func (s *Stores) applyAll(ctx context.Context, sub topology.Subscription, target
 				Hint: "start " + sub.Provider + " again; to continue without the commits that were stored: healer switchover --to " + s.Node + " --force --dry-run",
 			}
 		case err != nil:
-			return transactions, postgres.Wrap(s.Node, s.explain(err))
+			return all, postgres.Wrap(s.Node, s.explain(err))
 		}
 	}
-	return transactions, unread
+	return all, unread
 }
 
-func (s *Stores) applyOne(ctx context.Context, sub topology.Subscription, target apply.Target, mark string) (transactions int64, _ error) {
+func (s *Stores) applyOne(ctx context.Context, sub topology.Subscription, target apply.Target, mark string) (applied Applied, _ error) {
 	session, err := s.takeOrigin(ctx, sub, target)
 	if err != nil {
-		return 0, err
+		return applied, err
 	}
 	defer func() { _ = session.Close(context.WithoutCancel(ctx)) }()
 	marks, err := s.Engine.MarksOf(ctx, s.Node, sub.Provider)
 	if err != nil || !slices.Contains(marks, mark) { // a successor has retired it
-		return 0, err
+		return applied, err
 	}
 	tables, err := s.Engine.Tables(ctx, s.Node, sub)
 	if err != nil {
-		return 0, err
+		return applied, err
 	}
 	m, _ := term.ParseStore(s.own().Database(), mark)
 	from, err := store.FirstAttempt(s.dirOf(m), session.Progress())
 	if err != nil {
-		return 0, err
+		return applied, err
 	}
 	gap := replay.Gap{Origin: sub.Provider, Tables: tables}
 	if s.CatchUp != nil {
@@ -75,10 +79,11 @@ func (s *Stores) applyOne(ctx context.Context, sub topology.Subscription, target
 		func(ctx context.Context, from topology.LSN) (*wal.Stream, error) {
 			return wal.OpenStored(ctx, sub.Provider, func(emit func([]byte) error) error { return store.Read(s.dirOf(m), from, emit) }), nil
 		})
+	applied = Applied{Transactions: report.Applied, Conflicts: report.Conflicts.Total()}
 	if err := errors.Join(err, session.Leave(ctx)); err != nil {
-		return report.Applied, err
+		return applied, err
 	}
-	return report.Applied, s.Engine.ForgetMark(ctx, s.Node, sub.Provider, mark)
+	return applied, s.Engine.ForgetMark(ctx, s.Node, sub.Provider, mark)
 }
 
 // takeOrigin waits until the apply worker has finished its transaction.
