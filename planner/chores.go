@@ -61,6 +61,9 @@ func (w World) toResume() (out []Resumption) {
 	if own.Engine == "" || !w.mayActOn(w.Self) {
 		return nil
 	}
+	if w.Observation.Rebuilding(w.Self) { // that plan stops and starts the subscriptions
+		return nil
+	}
 	// Missing rows are copied from the provider, which may lack changes of a node that is down.
 	away := slices.ContainsFunc(w.Observation.Names(), func(n string) bool { return !w.Alive(n) || w.Fenced(n) })
 	for _, sub := range own.Subscriptions {

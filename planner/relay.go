@@ -200,6 +200,9 @@ func (r relayer) nextRound(e linkEnds) (RelayedLink, bool) {
 	}
 	l.From = sub.Takeover.From
 	l.Carry = in == nil && r.forbidden(e, via.Name) == nil && (r.Orders.Policy.HealLinks || r.q.ByHand) && note.Failures < maxFailures
+	if e.target.Engine != "" && sub.Enabled { // its worker may lose a transaction in which it is stopped
+		l.Carry = false
+	}
 	l.End = !l.Carry || r.q.ByHand
 	l.Try = l.End || l.Renew || sub.Enabled || !r.Now.Before(note.Tried.Add(tryEvery))
 	if note.Stopped != nil && note.Failures >= maxFailures {

@@ -10,8 +10,8 @@ import (
 
 // begin plans the first round of a relay, through the first suitable node in name order.
 func (r relayer) begin(e linkEnds, cause topology.CauseKind) (RelayedLink, *Refusal) {
-	if e.target.Engine != "" {
-		return RelayedLink{}, r.noRelay(e, "relaying is not supported with "+e.target.Engine)
+	if e.target.Engine != "" && cause != topology.CauseSlotLost {
+		return RelayedLink{}, r.noRelay(e, "with "+e.target.Engine+", that is only supported after a lost slot")
 	}
 	if f, blocked := e.target.Blocked(); blocked {
 		return RelayedLink{}, refuse(NodeNotReady, e.Subscriber, f.Remedy, "%s is not ready: %s (%s)", e.Subscriber, f.Detail, f.Code)

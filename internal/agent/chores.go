@@ -8,7 +8,9 @@ import (
 
 	"healer/internal/data/compare/lineage"
 	"healer/internal/data/repair/repairs"
+	"healer/internal/data/repair/repairs/permit"
 	"healer/internal/data/server/access"
+	"healer/internal/workflow/missed"
 	"healer/planner"
 	"healer/postgres"
 )
@@ -97,14 +99,19 @@ func (c *chores) stopStreaming(ctx context.Context, subscription string) {
 // resumeHalted enables a subscription of this node that the replication extension has disabled after an error.
 func (c *chores) resumeHalted(ctx context.Context, w planner.World, r planner.Resumption, tried planner.Attempts) {
 	tried.Failed(r.Tried(), false, w.Now) // counts as failed until the subscription advances
-	var done bool
+	var res missed.Result
 	var err error
 	if r.Bring {
-		done, err = c.resumeMissed(ctx, w, r, tried)
+		repair := c.repairs.Begin(repairs.Purpose{Work: permit.Unblock, Node: c.node})
+		supplier := missed.Supplier{Engine: c.engine, Servers: c.servers, Seen: w.Observation, Repair: repair, Log: c.log}
+		res, err = supplier.Resume(ctx, c.node, r.Subscription)
 	} else {
-		done, err = c.engine.Resume(ctx, c.node, r.Subscription.Name)
+		res.Enabled, err = c.engine.Resume(ctx, c.node, r.Subscription.Name)
 	}
-	if err != nil || done {
+	if res.Supplied {
+		tried.Failed(r.Brought(), false, w.Now)
+	}
+	if err != nil || res.Enabled {
 		c.log.Warn("re-enabling a subscription that the replication extension disabled after an error",
 			"node", c.node, "subscription", r.Subscription.Name, "at", r.Subscription.Progress, "error", err)
 	}

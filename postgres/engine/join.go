@@ -187,7 +187,10 @@ func (e *Engine) Disable(ctx context.Context, node string, id uint32) error {
 	if err != nil {
 		return err
 	}
-	return e.awaitStop(ctx, s, t, id)
+	if err := e.awaitStop(ctx, s, t, id); err != nil {
+		return err
+	}
+	return t.syncOrigin(ctx, s, id)
 }
 
 // secretDDL runs a command that contains a password, without showing its text in pg_stat_activity or pg_stat_statements. With

@@ -84,7 +84,8 @@ func (e *Engine) WhyNoRelay(ctx context.Context, provider, node, via string) (st
 			return "", err
 		}
 		var twoPhase bool
-		err = s.JSON(ctx, &twoPhase, `SELECT to_jsonb(subtwophasestate <> 'd') FROM pg_subscription WHERE oid::bigint = $1`, int64(sub.ID))
+		err = s.JSON(ctx, &twoPhase, `SELECT to_jsonb(EXISTS (
+			SELECT FROM pg_subscription WHERE oid::bigint = $1 AND subtwophasestate <> 'd'))`, int64(sub.ID))
 		switch {
 		case err != nil:
 			return "", err
@@ -131,7 +132,8 @@ func (e *Engine) MatchFailover(ctx context.Context, node string, sub topology.Su
 		return err
 	}
 	var wanted bool
-	if err := s.JSON(ctx, &wanted, `SELECT to_jsonb(subfailover) FROM pg_subscription WHERE oid::bigint = $1`, int64(sub.ID)); err != nil || !wanted {
+	if err := s.JSON(ctx, &wanted, `SELECT to_jsonb(EXISTS (
+		SELECT FROM pg_subscription WHERE oid::bigint = $1 AND subfailover))`, int64(sub.ID)); err != nil || !wanted {
 		return err
 	}
 	return provider.SetFailover(ctx, sub.Slot)

@@ -15,6 +15,7 @@ import (
 	"healer/internal/data/repair/repairs/permit"
 	"healer/internal/data/repair/repairs/saved"
 	"healer/internal/mesh"
+	"healer/internal/workflow/missed"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"
@@ -60,7 +61,7 @@ func (r *readmission) comparable(ctx context.Context) error {
 	return err
 }
 
-func (r *readmission) beginReconciliation(ctx context.Context, dryRun bool) error {
+func (r *readmission) mergeOptions(dryRun bool) merge.Options {
 	o := merge.Options{
 		Cluster: r.Config.Cluster, Node: r.node, Engine: r.Engine, Servers: r.Servers, Repair: r.waiter.Repair,
 		Tables: r.specs, Sends: map[string][]string{}, Barrier: r.barrier, CatchUp: r.CatchUp,
@@ -77,7 +78,11 @@ func (r *readmission) beginReconciliation(ctx context.Context, dryRun bool) erro
 	if r.Display != nil {
 		o.Watch = r.Display.Comparing
 	}
-	m, err := merge.New(o)
+	return o
+}
+
+func (r *readmission) beginReconciliation(ctx context.Context, dryRun bool) error {
+	m, err := merge.New(r.mergeOptions(dryRun))
 	if err != nil {
 		return err
 	}
@@ -120,10 +125,42 @@ func (r *readmission) Handlers() map[planner.StepKind]executor.Handler {
 }
 
 func (r *readmission) check(ctx context.Context) error {
-	if err := inOrder(ctx, r.replan, r.keptLinks, r.rights, r.comparable); err != nil {
+	if err := inOrder(ctx, r.replan, r.keptLinks, r.rights, r.comparable, r.sumsKnown); err != nil {
 		return err
 	}
+	r.waiter.Supply = r.supply
 	return r.beginReconciliation(ctx, false)
+}
+
+// sumsKnown keeps agents from cutting off a live node whose delta-apply columns they could not reconcile. The other
+// nodes' sums would stop being right.
+func (r *readmission) sumsKnown(ctx context.Context) error {
+	hasSums := slices.ContainsFunc(r.target().Findings, func(f topology.Finding) bool { return f.Code == engine.UncarriedTables })
+	live := !(planner.World{Observation: r.seen}).Fenced(r.node)
+	if atRisk := hasSums && live; !atRisk || !r.waiter.Repair.Automatic() {
+		return nil
+	}
+	trial, err := merge.New(r.mergeOptions(true))
+	if err != nil {
+		return err
+	}
+	return errors.Join(trial.CheckSums(ctx, r.seen), trial.Close(ctx))
+}
+
+// supply is for the rows that were inserted while a link was stopped, and that clients update before a pass has
+// copied them.
+func (r *readmission) supply(ctx context.Context, node, subscription string) (bool, error) {
+	n, err := r.waiter.Observe(ctx, node)
+	at := slices.IndexFunc(n.Subscriptions, func(s topology.Subscription) bool { return s.Name == subscription })
+	if err != nil || at < 0 {
+		return false, err
+	}
+	s := missed.Supplier{Engine: r.Engine, Servers: r.Servers, Seen: r.seen, Repair: r.waiter.Repair, Log: r.waiter.Log}
+	res, err := s.Resume(ctx, node, n.Subscriptions[at])
+	if err != nil {
+		s.Log.Warn("cannot insert the rows that an apply worker misses", "node", node, "error", err)
+	}
+	return res.Enabled, nil
 }
 
 // Inspect implements Workflow.

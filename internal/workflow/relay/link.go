@@ -320,6 +320,11 @@ func (l *relayed) handOver(ctx context.Context) (res executor.Result, err error)
 	if err := l.round.engine.Enable(ctx, l.Target, l.sub.ID); err != nil {
 		return res, err
 	}
+	// An extension's link has only lacked its slot, and its worker is never stopped on trial.
+	if n, _ := l.round.Observation().Node(l.Target); n.Engine != "" {
+		l.connected = true
+		return saying("subscription %s is enabled", l.sub.Name), nil
+	}
 	limit := connectLimit
 	if l.Begin != "" {
 		limit += restartPause

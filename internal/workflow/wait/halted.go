@@ -74,14 +74,18 @@ func (r *Waiter) SetReplaying(node string, still bool) {
 	r.replaying[node] = still
 }
 
-// resume enables the workers' disabled subscriptions: on nodes where rows were just removed, and otherwise only
-// at the first poll.
+// resume enables the workers' disabled subscriptions: on nodes where rows were just removed, and otherwise as
+// countPoll says.
 func (r *Waiter) resume(ctx context.Context, workers []worker, removed map[string]int) {
 	for _, w := range workers {
-		if removed[w.node] == 0 && !r.firstPoll(w) {
+		enable := r.engine.Resume
+		if removed[w.node] == 0 {
+			enable = r.countPoll(w)
+		}
+		if enable == nil {
 			continue
 		}
-		done, err := r.engine.Resume(ctx, w.node, w.subscription)
+		done, err := enable(ctx, w.node, w.subscription)
 		if err != nil || !done {
 			continue // tried again at the next poll
 		}
@@ -97,17 +101,23 @@ func (r *Waiter) resume(ctx context.Context, workers []worker, removed map[strin
 	}
 }
 
-// firstPoll counts a poll that removed no row, and reports whether it is the first such poll.
-func (r *Waiter) firstPoll(w worker) bool {
+// countPoll counts a poll that removed no row, and returns how to enable the subscription; nil if that would not help.
+func (r *Waiter) countPoll(w worker) func(ctx context.Context, node, subscription string) (bool, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h := r.halted[w]
 	if !h.disabled || h.misses && r.replaying[w.node] {
-		return false
+		return nil
 	}
 	h.polls++
 	r.halted[w] = h
-	return h.polls == 1
+	switch {
+	case h.misses && r.Supply != nil:
+		return r.Supply
+	case h.polls == 1:
+		return r.engine.Resume
+	}
+	return nil
 }
 
 // enabled forgets that the subscriptions of these links were halted.

@@ -43,6 +43,9 @@ type Waiter struct {
 	// Paused reports whether operators have paused the healing of a node. Like the planner, a wait then starts no resolution of
 	// duplicates on that node's links. It may be nil.
 	Paused func(node string) bool
+	// Supply enables a subscription after giving its node the rows that Spock has missed. It is set by a plan during
+	// which replication does not bring such rows.
+	Supply func(ctx context.Context, node, subscription string) (bool, error)
 
 	engine     Engine
 	duplicates *linkheal.Resolver

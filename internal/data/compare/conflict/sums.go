@@ -107,7 +107,9 @@ type auditor struct {
 	accounts     []Account
 	transactions map[keyset.Stamp]Entry
 	// from is the earliest moment after which all changes of the sum are known.
-	from     int64
+	from int64
+	// young is set if the row was inserted after that.
+	young    bool
 	balances []*balance
 	mistakes []mistake
 	inFlight bool
@@ -162,10 +164,14 @@ func (a *auditor) findTransactions() {
 	if len(opened) > 1 { // two rows with one key have no common sum
 		a.from = max(a.from, slices.Max(opened))
 	}
+	a.young = len(opened) == 1 && opened[0] > a.from
 }
 
 func (a *auditor) findMistakes(at int) {
 	account := a.accounts[at]
+	if a.young {
+		account.Unsent = 0
+	}
 	b := &balance{at: at, value: new(big.Rat).Set(account.Value), countsFrom: account.countsFrom()}
 	a.balances = append(a.balances, b)
 	applied := map[keyset.Stamp]*big.Rat{}

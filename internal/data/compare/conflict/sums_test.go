@@ -42,6 +42,7 @@ func TestAuditSum(t *testing.T) {
 	ten, five := deposit("n1", 10, 10), deposit("n2", 20, 5)
 	a, b, c, d := deposit("n1", 10, 1), deposit("n2", 11, 1), deposit("n1", 20, 1), deposit("n2", 21, 1)
 	late := func(a *Account) { a.Progress["n1"] = 0 }
+	away := func(a *Account) { a.Unsent = 20 }
 	short := func(a *Account) { a.Since = 15 }
 	for name, test := range map[string]struct {
 		accounts     []Account
@@ -59,7 +60,7 @@ func TestAuditSum(t *testing.T) {
 		"older than the WAL": {[]Account{holds(115, ten, five), holds(105, five).but(short)}, "", "unknown"},
 		"preferred":          {[]Account{holds(110).but(short), holds(105, five)}, "n1", "115 115"},
 		"after a long absence": {
-			[]Account{holds(110).but(short), holds(105, five).but(func(a *Account) { a.Unsent = 20 })}, "", "115 115",
+			[]Account{holds(110).but(short), holds(105, five).but(away)}, "", "115 115",
 		},
 		"corrected on one node so far": {
 			[]Account{holds(115, ten, correctedBy(5, 20, 20)), holds(105, five)}, "", "115 115",
@@ -70,6 +71,9 @@ func TestAuditSum(t *testing.T) {
 		},
 		"copied with what is in flight": {
 			[]Account{holds(110, ten), holds(110, Entry{Kind: Copied}).but(late)}, "", "110 100",
+		},
+		"inserted after a long absence, and copied": {
+			[]Account{holds(15, Entry{Kind: Copied}, deposit("n1", 30, 10)), holds(5, five.as(Opened)).but(away)}, "", "15 15",
 		},
 		"two rows with one key": {[]Account{holds(10, ten.as(Opened)), holds(5, five.as(Opened))}, "n1", "unknown"},
 		"assigned meanwhile":    {[]Account{holds(100, c.as(Closed)), holds(101, b)}, "", "unknown"},

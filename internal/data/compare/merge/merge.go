@@ -135,12 +135,7 @@ func (m *Reconciliation) Close(ctx context.Context) error {
 // fails with the permanent fault rows_undecided or integrity_at_risk; a dry run only reports that. seen must have been
 // observed after replication between the sides was stopped.
 func (m *Reconciliation) Survey(ctx context.Context, seen topology.Observation) (err error) {
-	m.seen, m.peers = seen, slices.DeleteFunc(seen.Names(), func(n string) bool { return n == m.Node })
-	m.group = mesh.New(m.Engine, m.Servers).Group(seen).Where(func(link engine.Pair, _ topology.Subscription) bool {
-		return link.From != m.Node && link.To != m.Node
-	})
-	m.barrier = func(ctx context.Context) error { return m.Barrier(ctx, m.group.Links) }
-	if err := m.begin(ctx); err != nil {
+	if err := m.begin(ctx, seen); err != nil {
 		return err
 	}
 	specs, err := m.sinceFork(ctx)
@@ -172,7 +167,12 @@ func (m *Reconciliation) Survey(ctx context.Context, seen topology.Observation) 
 }
 
 // begin reads the information that all passes need.
-func (m *Reconciliation) begin(ctx context.Context) (err error) {
+func (m *Reconciliation) begin(ctx context.Context, seen topology.Observation) (err error) {
+	m.seen, m.peers = seen, slices.DeleteFunc(seen.Names(), func(n string) bool { return n == m.Node })
+	m.group = mesh.New(m.Engine, m.Servers).Group(seen).Where(func(link engine.Pair, _ topology.Subscription) bool {
+		return link.From != m.Node && link.To != m.Node
+	})
+	m.barrier = func(ctx context.Context) error { return m.Barrier(ctx, m.group.Links) }
 	m.unfollow(ctx)
 	if !m.DryRun {
 		if err := m.tryToFollow(ctx); err != nil {

@@ -2,10 +2,13 @@ package merge
 
 import (
 	"context"
+	"maps"
 	"slices"
 
+	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
 	"healer/internal/data/compare/rowsync"
+	"healer/topology"
 )
 
 // withSums returns the tables with delta-apply columns.
@@ -14,6 +17,18 @@ func (m *Reconciliation) withSums() []rowsync.Spec {
 		t := m.catalog.tables[s.Name]
 		return len(t.Deltas()) == 0 || len(s.Omits) > 0
 	})
+}
+
+// CheckSums is a dry run of Survey that fails if a delta-apply column is undecided.
+func (m *Reconciliation) CheckSums(ctx context.Context, seen topology.Observation) error {
+	if err := m.begin(ctx, seen); err != nil {
+		return err
+	}
+	if _, err := m.survey(ctx, m.withSums()); err != nil {
+		return err
+	}
+	maps.DeleteFunc(m.rows, func(_ rowID, r *row) bool { return r.reason != conflict.SumUnknown })
+	return m.undecided()
 }
 
 // correctSums adds to the delta-apply columns what each side has missed of the other. A scan does not find a row to

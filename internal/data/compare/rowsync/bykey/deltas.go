@@ -67,9 +67,12 @@ func (v *Verifier) settleSums(ctx context.Context, t *Compared, all, confirmed [
 		s.sums.rounds++
 		_, chosen := s.chosen()
 		switch {
-		case s.closed, chosen && !s.confirmed():
-		case chosen:
-			left = append(left, s)
+		case s.closed:
+		case chosen, s.holders() < 2:
+			v.doubtCopy(s)
+			if s.confirmed() {
+				left = append(left, s)
+			}
 		case s.confirmed(), s.doubts > 0:
 			due = append(due, s)
 		case s.sums.rounds >= busyAfter && !s.sums.known:
@@ -129,6 +132,22 @@ func (v *Verifier) correctSums(ctx context.Context, t *Compared, all []*Suspect)
 	return open, v.enqueue(ctx, t, todo, v.Policy.Repairing)
 }
 
+func (s *Suspect) holders() (n int) {
+	for _, v := range s.Versions {
+		if v.Present {
+			n++
+		}
+	}
+	return n
+}
+
+// doubtCopy has a missing row audited once it is copied, because the copy may have transactions that are to arrive.
+func (v *Verifier) doubtCopy(s *Suspect) {
+	if s.missing() && !v.postponesSums(s.Table) {
+		s.doubts = mostDoubts
+	}
+}
+
 // steady reports whether the audited values are those of a confirmed difference.
 func (a *audited) steady() bool { return !a.changed && a.confirmed() }
 
@@ -136,9 +155,7 @@ func (a *audited) steady() bool { return !a.changed && a.confirmed() }
 func (v *Verifier) explained(row *audited) {
 	row.sums.unexplained = 0
 	row.doubts = 0
-	if row.missing() && !v.postponesSums(row.Table) { // a copy may include transactions that are still to arrive
-		row.doubts = mostDoubts
-	}
+	v.doubtCopy(row.Suspect)
 	others := row.digests(false)
 	onlySums := alike(others) && row.Touch.LostClash == nil
 	if onlySums && v.undelivered(row) {

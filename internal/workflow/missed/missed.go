@@ -1,9 +1,11 @@
-package agent
+// Package missed gives an apply worker of Spock the rows at whose absence it has disabled its subscription.
+package missed
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -12,30 +14,40 @@ import (
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/keyset"
 	"healer/internal/data/repair/repairs"
-	"healer/internal/data/repair/repairs/permit"
 	"healer/internal/data/unique/unblock"
 	"healer/internal/mesh"
-	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
 )
 
-// missedLimit is the timeout for each stage of resumeMissed. It is short, because the reconcile loop is blocked meanwhile.
-const missedLimit = 10 * time.Second
+// stageLimit is the timeout for each stage of Resume. It is short, because an agent's plans wait meanwhile.
+const stageLimit = 10 * time.Second
 
 // appliedPoll is the polling interval while waiting for a subscription to apply a transaction.
 const appliedPoll = 10 * time.Millisecond
 
+// Supplier resumes the subscriptions of a mesh.
+type Supplier struct {
+	Engine  *engine.Engine
+	Servers map[string]*postgres.Server
+	Seen    topology.Observation
+	Repair  *repairs.Repair
+	Log     *slog.Logger
+}
+
+// Result says whether rows were supplied, and whether the subscription is enabled.
+type Result struct{ Supplied, Enabled bool }
+
 // missed holds the rows that an apply worker on node has to update but cannot find. provider is the provider of its
 // subscription.
 type missed struct {
+	Supplier
 	node, provider string
 	rows           []engine.MissedRow
 	// group consists of the node and the provider. Its sessions stay open until release is called.
 	group   *mesh.Group
 	release func()
-	repair  *repairs.Repair
 	// tables are the tables that the two nodes replicate; nil until they are needed.
 	tables []mesh.Table
 	// placeholders are the rows that are inserted only temporarily. lacked is a time at which the provider did not have them,
@@ -44,80 +56,66 @@ type missed struct {
 	placeholders []engine.MissedRow
 }
 
-// resumeMissed enables a subscription whose apply worker has stopped at a missing row, where the row is not merely delayed.
+// Resume enables a subscription whose apply worker has stopped at a missing row, where the row is not merely delayed.
 // There are two cases:
 //   - The provider has the row. After a crash, Spock may have applied an old DELETE a second time. The row is copied from the
 //     provider.
 //   - The provider lacks the row too, so it really was deleted. A placeholder is inserted, so that the rest of the transaction
 //     can be applied, and is removed immediately afterwards.
 //
-// Before that, the provider must have applied every change that this node may have applied. All rows are compared afterwards,
-// because the procedure may be interrupted.
-func (c *chores) resumeMissed(ctx context.Context, w planner.World, r planner.Resumption, tried planner.Attempts) (done bool, err error) {
-	sub := r.Subscription
-	resume := func() (bool, error) { return c.engine.Resume(ctx, c.node, sub.Name) }
-	m := &missed{node: c.node, provider: sub.Provider, release: func() {}}
-	m.rows, err = c.engine.Missed(ctx, c.node, sub.Name)
+// All rows are compared afterwards, because the procedure may be interrupted.
+func (s Supplier) Resume(ctx context.Context, node string, sub topology.Subscription) (res Result, err error) {
+	m := &missed{Supplier: s, node: node, provider: sub.Provider, release: func() {}}
+	m.rows, err = s.Engine.Missed(ctx, node, sub.Name)
 	if err != nil || len(m.rows) == 0 {
-		return resume()
+		res.Enabled, err = s.Engine.Resume(ctx, node, sub.Name)
+		return res, err
 	}
 	defer func() { m.release() }()
 	// Remove the placeholders even if ctx has ended, because nothing else knows that they are temporary.
-	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*missedLimit)
+	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*stageLimit)
 	defer cancel()
-	if err := c.provideMissedRows(ctx, w, m); err != nil {
-		err = errors.Join(err, m.removePlaceholders(removing)) // some may have been inserted
-		done, again := resume()
-		return done, errors.Join(err, again)
+	if failed := m.provide(ctx); failed != nil {
+		failed = errors.Join(failed, m.removePlaceholders(removing)) // some may have been inserted
+		res.Enabled, err = s.Engine.Resume(ctx, node, sub.Name)
+		return res, errors.Join(failed, err)
 	}
-	c.log.Warn("inserted rows that an apply worker could not find, so that replication can continue",
-		"node", c.node, "subscription", sub.Name, "rows", len(m.rows), "deleted", len(m.placeholders))
-	tried.Failed(r.Brought(), false, w.Now)
-	done, err = resume()
-	if len(m.placeholders) == 0 {
-		return done, err
+	s.Log.Warn("inserted rows that an apply worker could not find, so that replication can continue",
+		"node", node, "subscription", sub.Name, "rows", len(m.rows), "deleted", len(m.placeholders))
+	res.Supplied = true
+	res.Enabled, err = s.Engine.Resume(ctx, node, sub.Name)
+	if res.Enabled && len(m.placeholders) > 0 {
+		m.awaitPassed(ctx, sub)
 	}
-	if done {
-		c.awaitPassed(ctx, sub)
-	}
-	return done, errors.Join(err, m.removePlaceholders(removing))
+	return res, errors.Join(err, m.removePlaceholders(removing))
 }
 
-// awaitPassed waits, for at most missedLimit, until the subscription has applied the transaction at which it had stopped.
-func (c *chores) awaitPassed(ctx context.Context, sub topology.Subscription) {
-	ctx, cancel := context.WithTimeout(ctx, missedLimit)
+// awaitPassed waits, for at most stageLimit, until the subscription has applied the transaction at which it had stopped.
+func (m *missed) awaitPassed(ctx context.Context, sub topology.Subscription) {
+	ctx, cancel := context.WithTimeout(ctx, stageLimit)
 	defer cancel()
 	for {
-		at, err := c.engine.Progress(ctx, c.node, sub.Origin, false)
+		at, err := m.Engine.Progress(ctx, m.node, sub.Origin, false)
 		if err == nil && at > sub.Progress || postgres.Pause(ctx, appliedPoll) != nil {
 			return
 		}
 	}
 }
 
-// provideMissedRows copies the missing rows from the provider, and inserts placeholders for those that the provider lacks too.
-func (c *chores) provideMissedRows(ctx context.Context, w planner.World, m *missed) error {
-	ctx, cancel := context.WithTimeout(ctx, missedLimit)
+// provide copies the missing rows from the provider, and inserts placeholders for those that the provider lacks too.
+func (m *missed) provide(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, stageLimit)
 	defer cancel()
-	group, release, err := mesh.New(c.engine, c.servers).Group(w.Observation, c.node, m.provider).Hold(ctx)
+	group, release, err := mesh.New(m.Engine, m.Servers).Group(m.Seen, m.node, m.provider).Hold(ctx)
 	if err != nil {
 		return err
 	}
-	m.group, m.release, m.repair = group, release, c.repairs.Begin(repairs.Purpose{Work: permit.Unblock, Node: c.node})
-	m.lacked, err = c.engine.Clock(ctx, m.provider)
+	m.group, m.release = group, release
+	m.lacked, err = m.awaitProvider(ctx)
 	if err != nil {
 		return err
 	}
-	var pairs []engine.Pair
-	for _, n := range w.Observation.Nodes {
-		if n.Name != m.provider {
-			pairs = append(pairs, engine.Pair{From: n.Name, To: m.provider})
-		}
-	}
-	if err := c.engine.Barrier(ctx, pairs); err != nil {
-		return err
-	}
-	if err := c.engine.Owe(ctx, m.provider, c.node, c.node); err != nil {
+	if err := m.Engine.Owe(ctx, m.provider, m.node, m.node); err != nil {
 		return err
 	}
 	if err := m.copy(ctx); err != nil {
@@ -131,7 +129,27 @@ func (c *chores) provideMissedRows(ctx context.Context, w planner.World, m *miss
 	if err != nil {
 		return err
 	}
-	return unblock.Lend(ctx, m.repair.Peer(group.Nodes[0], conns[0]), m.provider, placeholders)
+	return unblock.Lend(ctx, m.Repair.Peer(group.Nodes[0], conns[0]), m.provider, placeholders)
+}
+
+// awaitProvider waits until the provider has applied every change that the node may have applied, and returns a time
+// up to which it has. Two nodes may each miss a row of the other. Then only the failing transaction's time is certain.
+func (m *missed) awaitProvider(ctx context.Context) (time.Time, error) {
+	now, err := m.Engine.Clock(ctx, m.provider)
+	if err != nil {
+		return now, err
+	}
+	var pairs []engine.Pair
+	for _, n := range m.Seen.Names() {
+		if n != m.provider {
+			pairs = append(pairs, engine.Pair{From: n, To: m.provider})
+		}
+	}
+	err = m.Engine.Barrier(ctx, pairs)
+	if _, halted := errors.AsType[*engine.Halted](err); halted {
+		return time.UnixMicro(m.rows[0].At + 1), nil
+	}
+	return now, err
 }
 
 // copy copies to the node the missing rows that the provider has, and collects in m.placeholders those that both lack. It never
@@ -159,14 +177,13 @@ func (m *missed) copy(ctx context.Context) error {
 	return nil
 }
 
-// lacks reports whether the differing row is missing on the agent's own node.
+// lacks reports whether the differing row is missing on the node.
 func (m *missed) lacks(row rowsync.Difference) bool {
 	return slices.ContainsFunc(row.Versions, func(v rowsync.Version) bool { return v.Node == m.node && v.Copies == 0 })
 }
 
 // supply copies a row to the node, together with all rows that it references, directly or indirectly, and that the node lacks.
-// The provider has applied every deletion that the node may have applied, so a referenced row that the provider still has
-// should exist.
+// A referenced row that the provider still has should exist, unless the node's WAL shows a later deletion.
 func (m *missed) supply(ctx context.Context, row bykey.RowSet) error {
 	conns, _, err := m.group.Sessions(ctx) // they are held
 	if err != nil {
@@ -220,7 +237,7 @@ func (m *missed) wants(ctx context.Context, parent *bykey.RowSet) (_ bool, err e
 // replication to catch up, because the subscription is disabled.
 func (m *missed) compare(ctx context.Context, repair bool, sets ...bykey.RowSet) ([]rowsync.Difference, error) {
 	res, err := rowsync.Run(ctx, m.group, rowsync.Rows(nil, sets...), rowsync.Mode{
-		Permit: m.repair, Options: rowsync.Options{Repair: repair, Barrier: func(context.Context) error { return nil }},
+		Permit: m.Repair, Options: rowsync.Options{Repair: repair, Barrier: func(context.Context) error { return nil }},
 	})
 	return res.Report.Differences, err
 }
