@@ -128,7 +128,9 @@ func TestSpockSumThatNoWALExplainsIsUndecided(t *testing.T) {
 	c.dropSlots("n1", "n2", "n3")
 	c.pay("n1", 1, 10)
 	c.Must(c.Mesh.Heal())
-	c.startAll()
+	for _, n := range c.Mesh.Names() {
+		c.start(n)
+	}
 	c.statusHas("sum_unknown")
 	c.pay("n2", 1, 5)
 	c.selects(purses, "15 985.00, 100 1000.00", "n1")

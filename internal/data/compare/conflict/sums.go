@@ -69,9 +69,9 @@ type Correction struct {
 
 // Audit is what the nodes' WAL shows about a sum.
 type Audit struct {
-	// Known is set if all differences are explained, by Corrections and by transactions that are InFlight.
-	Known, InFlight bool
-	Corrections     []Correction
+	// Known is set if all differences are explained, by Corrections and by transactions that are in flight.
+	Known       bool
+	Corrections []Correction
 	// Moving is set if the row was replaced or repaired while it was read.
 	Moving bool
 }
@@ -112,7 +112,6 @@ type auditor struct {
 	young    bool
 	balances []*balance
 	mistakes []mistake
-	inFlight bool
 }
 
 // balance is the sum on a node once the transactions in flight have arrived.
@@ -190,7 +189,6 @@ func (a *auditor) findMistakes(at int) {
 		has := applied[by]
 		if has == nil && (arriving[by] || account.awaits(e)) {
 			b.value.Add(b.value, e.Amount)
-			a.inFlight = true
 		} else if has == nil || has.Cmp(e.Amount) != 0 {
 			excess := plus(has, new(big.Rat).Neg(e.Amount))
 			a.mistakes = append(a.mistakes, mistake{b, excess, keyset.Span{First: by.At, Last: by.At}})
@@ -246,7 +244,7 @@ func (a *auditor) agreement(counts func(b *balance, moment int64) bool) Audit {
 			}
 		}
 		if len(values) > 0 && !slices.ContainsFunc(values, func(v *big.Rat) bool { return v.Cmp(values[0]) != 0 }) {
-			return Audit{Known: true, InFlight: a.inFlight, Corrections: a.corrections(values[0], moment, later)}
+			return Audit{Known: true, Corrections: a.corrections(values[0], moment, later)}
 		}
 		if len(later) == 0 {
 			return Audit{}

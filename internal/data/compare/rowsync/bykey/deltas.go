@@ -175,8 +175,7 @@ func (v *Verifier) undelivered(row *audited) bool {
 	if v.contests || row.Table.fork != nil {
 		return false
 	}
-	inFlight := row.some(func(a conflict.Audit) bool { return a.InFlight })
-	return inFlight && row.steady() && !alike(row.digests(true))
+	return row.steady() && !alike(row.digests(true))
 }
 
 // unexplained handles a row about whose sums the WAL proves nothing.
