@@ -346,7 +346,7 @@ type Divergence struct {
 	// reached nodes that lacked the row. Empty if nothing shows one.
 	Cause string `json:"cause,omitempty"`
 	// Undecided is set if the agents repair rows, but nothing shows which version of this one is right:
-	// time_unknown, deletion_unknown or same_write. An operator settles it with healer verify --repair --prefer NODE --dry-run.
+	// time_unknown, deletion_unknown, same_write or sum_unknown. An operator settles it with healer verify --repair --prefer NODE --dry-run.
 	// With shared_sequence they are different rows, which have to be renumbered.
 	Undecided string `json:"undecided,omitempty"`
 }

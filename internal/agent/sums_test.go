@@ -131,7 +131,7 @@ func TestSpockSumThatNoWALExplainsIsUndecided(t *testing.T) {
 	for _, n := range c.Mesh.Names() {
 		c.start(n)
 	}
-	c.statusHas("sum_unknown")
+	c.statusHas("choice_needed")
 	c.pay("n2", 1, 5)
 	c.selects(purses, "15 985.00, 100 1000.00", "n1")
 	c.selects(purses, "105 995.00, 100 1000.00", "n2", "n3")

@@ -146,7 +146,7 @@ func (s *step) fenceLostWriters() {
 		t := s.task(Fence, peer)
 		t.wanted = true
 		if len(links) > 0 && s.readSince(t.ended) {
-			s.start(t, t.ended.Add(s.retryPause(t.failingSince)), Action{Node: peer, Links: links})
+			s.start(t, t.ended.Add(s.retryPause(t.failingSince)), Action{Links: links})
 		}
 	}
 }

@@ -86,9 +86,6 @@ func (j *job) inBuckets(ctx context.Context) (alike bool, err error) {
 		if err := j.compareInBatches(ctx, keys); err != nil || j.known() {
 			return err
 		}
-		if j.spec.Fork != nil && len(j.rels[0].def.Deltas()) > 0 { // sums are left different until the sides are joined
-			return nil
-		}
 		for _, key := range keys {
 			id := key.ID()
 			had := found.had(id)

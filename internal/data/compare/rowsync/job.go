@@ -90,7 +90,8 @@ func (j *job) compare(ctx context.Context) error {
 		return err
 	}
 	passes := passes
-	if j.opts.Once {
+	sumsDiffer := j.spec.Fork != nil && len(j.rels[0].def.Deltas()) > 0 // on purpose, until a last scan corrects them
+	if j.opts.Once || sumsDiffer {
 		passes = 1
 	}
 	for j.pass = range passes {
