@@ -226,15 +226,17 @@ func TestSpockGoesOnBehindADeletedRow(t *testing.T) {
 func TestSpockCarriesWhatIsAddedUp(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, localpg.Options{Engine: localpg.Spock, Schema: []string{
-		`CREATE TABLE balance (id bigint PRIMARY KEY, amount bigint NOT NULL, rate numeric NOT NULL DEFAULT 0, note text);
+		`CREATE TABLE balance (id bigint PRIMARY KEY, amount bigint NOT NULL, rate numeric NOT NULL DEFAULT 0, note text,
+			share real NOT NULL DEFAULT 0.1);
 		 ALTER TABLE balance ALTER amount SET (log_old_value = true, delta_apply_function = spock.delta_apply),
-			ALTER rate SET (log_old_value = true, delta_apply_function = spock.delta_apply)`,
+			ALTER rate SET (log_old_value = true, delta_apply_function = spock.delta_apply), ALTER share` + asDelta,
 	}}, nil)
 	c.startAll()
 	c.Exec("n1", "INSERT INTO balance SELECT i, 1000, 0.5, 'first' FROM generate_series(1, 4) i")
 	c.lag(20)
 	add := func(node string, id, amount int) {
-		c.Exec(node, "UPDATE balance SET amount = amount + $2, rate = rate - 0.25, note = $3 WHERE id = $1", id, amount, node)
+		c.Exec(node, "UPDATE balance SET amount = amount + $2, rate = rate - 0.25, note = $3, "+
+			"share = share + $2 / 7.0 WHERE id = $1", id, amount, node)
 	}
 	add("n3", 1, 1) // n1 writes the row later
 	c.CaughtUp("n2", "n3")
@@ -249,6 +251,7 @@ func TestSpockCarriesWhatIsAddedUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.recovered("n2", "n1", "n2", "n3")
+	c.selects("SELECT round(share::numeric, 3) FROM balance WHERE id = 3", "15.957", "n2", "n3")
 	const balance = "SELECT string_agg(amount || ' ' || rate, ', ' ORDER BY id) FROM balance"
 	for _, n := range []string{"n2", "n3"} {
 		if got, want := c.Text(n, balance), "1011 0.00, 1030 0.00, 1111 -0.25, 1000 0.5"; got != want {

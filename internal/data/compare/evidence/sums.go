@@ -36,7 +36,7 @@ type sumLog struct {
 	entries []conflict.Entry
 }
 
-// Amount parses an integer, numeric or money value in a session with db.TextSettings. It is nil for NULL and NaN.
+// Amount parses a number or a money value in a session with db.TextSettings. It is nil for NULL and NaN.
 func Amount(text []byte) *big.Rat {
 	digits := strings.ReplaceAll(strings.Replace(string(text), "$", "", 1), ",", "")
 	amount, _ := new(big.Rat).SetString(digits)

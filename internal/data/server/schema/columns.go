@@ -1,7 +1,6 @@
 package schema
 
 import (
-	"slices"
 	"strings"
 
 	"healer/internal/data/server/db"
@@ -55,8 +54,7 @@ func (t *Table) parseColumns(rows db.Rows) error {
 			EqualityOperator: operator(r[6], r[7]), DeltaApply: r[8] != nil, BuiltinType: string(r[12]), NotNull: db.IsTrue(r[13]),
 			Nondeterministic: db.IsTrue(r[14]),
 		}
-		c.ExactSum = strings.EqualFold(string(r[8]), "delta_apply_function=spock.delta_apply") &&
-			slices.Contains([]string{"int2", "int4", "int8", "numeric", "money"}, c.BuiltinType)
+		c.Sum = strings.EqualFold(string(r[8]), "delta_apply_function=spock.delta_apply")
 		if err := db.Numbers(r[9:], &c.Altered, &t.Created, &t.Named); err != nil {
 			return err
 		}

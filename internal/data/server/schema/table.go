@@ -71,8 +71,8 @@ type Column struct {
 	// DeltaApply is set for a column that adds the difference made by an UPDATE instead of
 	// taking its value: an option that Spock's patches add to PostgreSQL.
 	DeltaApply bool
-	// ExactSum is set if it does so with Spock's own function, and without rounding.
-	ExactSum bool
+	// Sum is set if it does so with Spock's own function. Another may compute anything.
+	Sum bool
 	// Altered is when the column was last altered, in microseconds since 2000; 0 if that is not known. See AlteredAt.
 	Altered int64
 }

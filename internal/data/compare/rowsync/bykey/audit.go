@@ -3,6 +3,8 @@ package bykey
 import (
 	"context"
 	"errors"
+	"math"
+	"math/big"
 	"slices"
 	"strconv"
 	"strings"
@@ -84,7 +86,7 @@ func (v *Verifier) audit(ctx context.Context, t *Compared, all []*Suspect, recen
 			})
 		})
 	})
-	if err == nil && t.exactSums() {
+	if err == nil && t.allSums() {
 		seen := time.Now()
 		err = parallel.Each(t.On, func(at int, r *Replica) (err error) {
 			node := r.evidenceNode()
@@ -106,11 +108,11 @@ func (v *Verifier) audit(ctx context.Context, t *Compared, all []*Suspect, recen
 	return rows, nil
 }
 
-// exactSums reports whether the order of the changes makes no difference to any delta-apply column.
-func (t *Compared) exactSums() bool {
+// allSums reports whether every replica adds up each of the delta-apply columns.
+func (t *Compared) allSums() bool {
 	for _, r := range t.On {
 		for _, name := range t.deltas {
-			if c, _ := r.Tab.Column(name); !c.ExactSum {
+			if c, _ := r.Tab.Column(name); !c.Sum {
 				return false
 			}
 		}
@@ -155,9 +157,24 @@ func (v *Verifier) auditRow(row *audited, i int, ledgers []ledger, accounts []co
 				}
 			}
 		}
-		out = append(out, conflict.AuditSum(accounts, v.Policy.Prefer))
+		audit := conflict.AuditSum(accounts, v.Policy.Prefer)
+		if !row.steady() || alike(row.digests(true)) { // else a correction makes the nodes round alike
+			c, _ := row.Table.On[0].Tab.Column(column)
+			audit.Corrections = slices.DeleteFunc(audit.Corrections, func(due conflict.Correction) bool {
+				return onlyRounding(c, due.Amount, accounts[due.At].Value)
+			})
+		}
+		out = append(out, audit)
 	}
 	return out
+}
+
+// onlyRounding reports whether a floating-point sum can be off by that amount merely for the order of its terms.
+func onlyRounding(c schema.Column, amount, sum *big.Rat) bool {
+	off, _ := amount.Float64()
+	of, _ := sum.Float64()
+	precision := map[string]float64{"float4": 1e-5, "float8": 1e-12}[c.BuiltinType]
+	return math.Abs(off) < precision*max(math.Abs(of), 1)
 }
 
 // inSnapshot calls read in a transaction, whose snapshot it notes together with the progress of replication.

@@ -161,8 +161,12 @@ func (c *correction) statement(r *Replica, key keyset.Key) db.Statement {
 	for i, name := range c.columns {
 		column, _ := r.Tab.Column(name)
 		params = append(params, []byte(c.amounts[i]))
-		sets = append(sets, fmt.Appendf(nil, "%s = CASE WHEN %s THEN (t.%[1]s::numeric + $%[3]d::numeric)::%s END",
-			schema.QuoteIdent(name), keepStamp, len(params), column.Type))
+		value := "t." + schema.QuoteIdent(name)
+		if column.BuiltinType != "money" { // a direct cast would round a floating-point value
+			value += "::text"
+		}
+		sets = append(sets, fmt.Appendf(nil, "%s = CASE WHEN %s THEN (%s::numeric + $%d::numeric)::%s END",
+			schema.QuoteIdent(name), keepStamp, value, len(params), column.Type))
 	}
 	where, params := schema.OneRow(r.Key, key, params)
 	sql := fmt.Sprintf("UPDATE %s AS t SET %s WHERE %s RETURNING 1", r.Tab.Only(), bytes.Join(sets, []byte(", ")), where)
