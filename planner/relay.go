@@ -216,6 +216,10 @@ func (r relayer) nextRound(e linkEnds) (RelayedLink, bool) {
 // which the link is relayed, because it can reach both provider and subscriber. Next is the subscriber's agent, which can still
 // replay. Otherwise the agent that runs the cluster's plans tries (see World.acts).
 func (r relayer) runs(l RelayedLink) bool {
+	// An extension's link lacks only a slot. The agent that would readmit the node has to see the relay fail.
+	if target, _ := r.Observation.Node(l.Target); target.Engine != "" {
+		return r.q.ByHand || r.acts()
+	}
 	for _, name := range []string{l.Source, l.Target} {
 		if slices.Contains(r.Agents, name) && !r.q.ByHand {
 			return name == r.Self

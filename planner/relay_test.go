@@ -85,6 +85,12 @@ func TestRelaying(t *testing.T) {
 		"n2 has skipped":       {func(m *cutMesh) { m.fromN1(2).Skipped = true }, "(no_relay n3)"},
 		"lost slot":            {(*cutMesh).loseSlot, "fence slots clone advance subscribe confirm hand_over verify release"},
 		"lost slot, no log":    {func(m *cutMesh) { m.loseSlot(); m.node(2).Slots[3].WALStatus = "lost" }, "(no_relay n3)"},
+		"its tables cannot be decoded": {func(m *cutMesh) {
+			m.loseSlot()
+			m.Self, m.Orders.Policy.Readmit = "n1", true
+			link := planner.Direction{Provider: "n1", Subscriber: "n3"}
+			m.Stopped = map[string]planner.Refusal{link.PlanID(m.Observation.Cluster): {Remedy: "healer node readmit n3"}}
+		}, "(readmit n3)"},
 		"all slots of n1 gone": {func(m *cutMesh) { m.node(1).Slots, m.Orders.Policy.Readmit = nil, true }, "(no_relay n1) (readmit n1)"},
 		"goes on":              {func(m *cutMesh) { m.relayed(2) }, round},
 		"nothing new":          {func(m *cutMesh) { m.relayed(0); m.fromN1(2).Progress = 30 }, ""},

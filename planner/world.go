@@ -61,7 +61,7 @@ type World struct {
 	// Refused are the nodes with a current refusal.
 	Refused []string
 	// Stopped has, by plan ID, the errors of readmissions that are waiting for an operator's choice. They are not retried,
-	// because that would only scan all tables again.
+	// because that would only scan all tables again. It also has, by Direction.PlanID, why this agent's relays are refused.
 	Stopped map[string]Refusal
 	// LinkAttempts is the back-off of link plans. It is separate from Notes because these plans finish between passes of the
 	// agent's main loop.

@@ -36,6 +36,7 @@ func pursesOn(t *testing.T, engine string) *cluster {
 	c := newCluster(t, localpg.Options{Engine: engine, Schema: []string{schema}}, nil)
 	c.cfg.Profile, c.cfg.Verification = config.HandsOff, repairing()
 	c.cfg.Links.Heal, c.cfg.Recovery.Readmit = config.HealLinks, config.ReadmitByAgents
+	c.cfg.Recovery.DDL = config.ReplayDDL
 	c.startAll()
 	for _, n := range c.Mesh.Names() {
 		c.historyHolds(n, 0, 16)
@@ -53,29 +54,45 @@ func (c *cluster) pay(node string, id, amount int) {
 
 func TestSpockLostSlotIsRelayed(t *testing.T) {
 	t.Parallel()
-	lostSlotIsRelayed(pursesOn(t, localpg.Spock))
+	c := pursesOn(t, localpg.Spock)
+	c.relaySlot(func() {
+		c.pay("n1", 1, 10)
+		c.pay("n2", 1, 5)
+		c.selects("SELECT coins FROM purse WHERE id = 1", "115", "n1", "n3")
+		c.Exec("n1", "SELECT spock.replicate_ddl('ALTER TABLE public.purse ALTER coins TYPE bigint USING coins * 100')")
+	})
+	c.pay("n1", 1, 1)
+	c.selects(purses, "11501 984.00, 10000 1000.00")
+	c.statusHas()
 }
 
 func TestLostSlotIsRelayedOnPglogical(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
-	lostSlotIsRelayed(pursesOn(t, localpg.Pglogical))
+	c := pursesOn(t, localpg.Pglogical)
+	c.relaySlot(func() {
+		c.pay("n1", 1, 10)
+		c.pay("n2", 2, 5)
+		c.Exec("n1", "SELECT pglogical.replicate_ddl_command('ALTER TABLE public.entry RENAME TO entries')")
+	})
+	c.pay("n1", 1, 1)
+	c.selects(purses, "111 989.00, 105 995.00")
+	c.selects("SELECT count(*) FROM entries", "0")
 }
 
-func lostSlotIsRelayed(c *cluster) {
+// relaySlot drops the slot for n2 on n1, and waits until the agents have relayed what was written meanwhile.
+func (c *cluster) relaySlot(write func()) {
 	c.stopAll()
 	c.dropSlots("n1", "n2")
-	c.pay("n1", 1, 10)
-	c.pay("n2", 2, 5)
+	write()
 	c.Must(c.Mesh.Heal())
-	c.startAll()
+	for _, n := range c.Mesh.Names() {
+		c.start(n)
+	}
 	c.Eventually("the link is healed", func() error {
 		_, err := c.past("n1", events.LinkHealed)
 		return err
 	})
-	c.pay("n1", 1, 1)
-	c.selects(purses, "111 989.00, 105 995.00")
-	c.statusHas()
 }
 
 // The first purse ends up equal and wrong on all nodes, and the second never stands still.
@@ -135,8 +152,7 @@ func TestSpockSumThatNoWALExplainsIsUndecided(t *testing.T) {
 	c.pay("n2", 1, 5)
 	c.selects(purses, "15 985.00, 100 1000.00", "n1")
 	c.selects(purses, "105 995.00, 100 1000.00", "n2", "n3")
-	c.stopAll()
-	c.answers("node readmit n1 --prefer n2 --yes", 0)
+	c.answers("node readmit n1 --prefer n2 --yes", 0, "n1 is back")
 	c.selects(purses, "115 985.00, 100 1000.00")
 }
 

@@ -99,7 +99,15 @@ func (e *Engine) WhyNoRelay(ctx context.Context, provider, node, via string) (st
 			return "", err
 		}
 	}
-	if lacks := without(tables[0], tables[1]); len(lacks) > 0 {
+	lacks := without(tables[0], tables[1])
+	_, t, err := e.at(ctx, via)
+	if err == nil && t.Queue().Name != "" {
+		lacks, err = e.despiteDDL(ctx, via, node, provider, lacks)
+	}
+	if err != nil {
+		return "", err
+	}
+	if len(lacks) > 0 {
 		return fmt.Sprintf("%s does not receive table %s from %s", via, lacks[0], provider), nil
 	}
 	return "", nil

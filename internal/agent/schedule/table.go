@@ -129,6 +129,11 @@ func (t *Table) Inform(w *planner.World) {
 			w.Refused = append(w.Refused, r.node)
 		}
 	}
+	for _, r := range t.of(relays) {
+		if r.refusal != nil && !r.refusal.Wait {
+			w.Stopped[r.direction.PlanID(w.Observation.Cluster)] = planner.Refusal{Remedy: r.refusal.Remedy}
+		}
+	}
 }
 
 func (t *Table) attempts(q queue) planner.Attempts {

@@ -194,7 +194,7 @@ func silenceCause(l link, b beat) topology.Cause {
 	case b.sender.PID != 0:
 		return topology.Cause{
 			Kind: topology.CauseNoRoute, Detail: fmt.Sprintf("the data that %s sends does not arrive at %s", l.provider, l.subscriber),
-			Remedy: fmt.Sprintf("check the network between %s and %s", l.provider, l.subscriber),
+			Remedy: fmt.Sprintf("check the network between %s and %s, and the server log of %[2]s", l.provider, l.subscriber),
 		}
 	}
 	return topology.Cause{

@@ -255,7 +255,8 @@ func (r *readmission) keptLinks(ctx context.Context) error {
 		err := inOrder(ctx, r.connections, r.links)
 		var fault *topology.Fault
 		if errors.As(err, &fault) && fault.Code == engine.CodeUnsupported {
-			fault.Hint = "healer doctor names the subscription that is missing or still copies tables: correct that, and run the command again"
+			fault.Err = errors.New("a subscription is missing, is still copying tables, or lacks a table of its provider")
+			fault.Hint = "healer doctor and healer schema diff show which: correct that, and run the command again"
 		}
 		return err
 	}

@@ -78,12 +78,12 @@ func (r *Waiter) SetReplaying(node string, still bool) {
 // countPoll says.
 func (r *Waiter) resume(ctx context.Context, workers []worker, removed map[string]int) {
 	for _, w := range workers {
-		enable := r.engine.Resume
-		if removed[w.node] == 0 {
-			enable = r.countPoll(w)
-		}
-		if enable == nil {
+		if removed[w.node] == 0 && !r.countPoll(w) {
 			continue
+		}
+		enable := r.engine.Resume
+		if r.Supply != nil {
+			enable = r.Supply
 		}
 		done, err := enable(ctx, w.node, w.subscription)
 		if err != nil || !done {
@@ -101,23 +101,17 @@ func (r *Waiter) resume(ctx context.Context, workers []worker, removed map[strin
 	}
 }
 
-// countPoll counts a poll that removed no row, and returns how to enable the subscription; nil if that would not help.
-func (r *Waiter) countPoll(w worker) func(ctx context.Context, node, subscription string) (bool, error) {
+// countPoll counts a poll that removed no row, and reports whether enabling the subscription may help.
+func (r *Waiter) countPoll(w worker) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h := r.halted[w]
 	if !h.disabled || h.misses && r.replaying[w.node] {
-		return nil
+		return false
 	}
 	h.polls++
 	r.halted[w] = h
-	switch {
-	case h.misses && r.Supply != nil:
-		return r.Supply
-	case h.polls == 1:
-		return r.engine.Resume
-	}
-	return nil
+	return h.polls == 1 || h.misses && r.Supply != nil
 }
 
 // enabled forgets that the subscriptions of these links were halted.

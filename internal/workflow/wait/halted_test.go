@@ -16,10 +16,10 @@ func TestWorkerThatMissesRowsWaitsForTheGap(t *testing.T) {
 	at := func(lsn topology.LSN) *engine.Halted {
 		return &engine.Halted{Node: w.node, Subscription: w.subscription, Engine: "spock", At: lsn}
 	}
-	// polls calls firstPoll n times, and counts how often the subscription would be enabled.
+	// polls calls countPoll n times, and counts how often the subscription would be enabled.
 	polls := func(n int) (enabled int) {
 		for range n {
-			if r.firstPoll(w) {
+			if r.countPoll(w) {
 				enabled++
 			}
 		}

@@ -137,7 +137,7 @@ func (c *Change) Shape(buf []byte) []byte {
 
 // adds reports whether an UPDATE applies column i of the stream as a delta (Spock's delta_apply), by adding new minus old. If
 // the old value was not logged, the column gets the new value, as in Spock (build_delta_tuple in src/spock_apply_heap.c). If
-// the existing row is newer and is kept, the later comparison adds the difference.
+// the existing row is newer and differs in other columns, it is kept, and the later comparison adds the difference.
 func (c *Change) adds(i int) bool {
 	return c.Kind == wal.MsgUpdate && c.Table.Columns[i].DeltaApply && i < len(c.Old) && c.Old[i].Kind == wal.DatumText &&
 		c.writes(i) && c.New[i].Kind == wal.DatumText
@@ -246,7 +246,7 @@ func (c *Change) update(r Rule) *Statement {
 	if update == "" && !numbered {
 		return s
 	}
-	where := s.target(c, r)
+	where := s.target(c, r, c.onlyAdds(values))
 	s.sql = update + " WHERE " + where
 	with := "WITH done AS (" + s.sql + " RETURNING 1)"
 	if numbered {
@@ -304,17 +304,36 @@ func (c *Change) set(values map[string]string) string {
 
 func (c *Change) delete(r Rule) *Statement {
 	s := &Statement{}
-	s.sql = "DELETE FROM " + c.Table.Tab.Only() + " AS t WHERE " + s.target(c, r)
+	s.sql = "DELETE FROM " + c.Table.Tab.Only() + " AS t WHERE " + s.target(c, r, "")
 	return s
 }
 
-// target renders the condition of an UPDATE or DELETE.
-func (s *Statement) target(c *Change, r Rule) string {
-	where := c.where(s)
-	if !c.Table.Whole { // without a key, a row that another node has changed no longer matches anyway
-		where = append(where, s.over(c.Kind, r))
+// onlyAdds renders the condition that an UPDATE changes nothing in the row t but delta-apply columns, so that it is in
+// conflict with no write. It is empty for an UPDATE without such columns.
+func (c *Change) onlyAdds(values map[string]string) string {
+	var has, gets []string
+	for i, col := range c.Table.Columns {
+		if value, written := values[col.Name]; written && !c.adds(i) {
+			has = append(has, "t."+schema.QuoteIdent(col.Name))
+			gets = append(gets, value+"::"+col.Type)
+		}
 	}
-	return strings.Join(where, " AND ")
+	if len(has) == len(values) {
+		return ""
+	}
+	return "ROW(" + strings.Join(has, ", ") + ")::text = ROW(" + strings.Join(gets, ", ") + ")::text"
+}
+
+// target renders the condition of an UPDATE or DELETE. harmless, unless empty, is one under which it has no conflict.
+func (s *Statement) target(c *Change, r Rule, harmless string) string {
+	where := strings.Join(c.where(s), " AND ")
+	switch {
+	case c.Table.Whole: // without a key, a row that another node has changed no longer matches anyway
+		return where
+	case harmless != "":
+		return where + " AND (" + harmless + " OR " + s.over(c.Kind, r) + ")"
+	}
+	return where + " AND " + s.over(c.Kind, r)
 }
 
 // where renders the search for the row by its key, taken from the old row if there is
