@@ -11,7 +11,7 @@ import (
 // repeater is a Plugged dialect that can find the transactions that a subscription receives again after a crash.
 type repeater interface {
 	Plugged
-	Repetition() (bound, commits, pass string)
+	Repetition() (bound, commits, advance string)
 }
 
 // passRepeated moves a subscription without a worker past the transactions in its provider's slot that the node has

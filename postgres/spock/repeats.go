@@ -17,9 +17,9 @@ const failsToRepeat = beforeCrash + ` IS NOT NULL AND NOT EXISTS (SELECT FROM pg
 // Repetition returns the queries that move a subscription past the transactions that it had applied before a crash.
 //   - bound selects, for subscription $1, a position that none of them exceeds; 0/0 if there are none.
 //   - commits selects the end and the time of each transaction up to $3 in the provider's slot $1, with options $2.
-//   - pass moves the origin of subscription $1 past the last of the commits $2 that is among the node's newest half
+//   - advance moves the origin of subscription $1 past the last of the commits $2 that is among the node's newest half
 //     million. It leaves out those with which Spock has only logged an error. It fails if a worker runs.
-func (Dialect) Repetition() (bound, commits, pass string) {
+func (Dialect) Repetition() (bound, commits, advance string) {
 	bound = `SELECT to_jsonb(coalesce(` + beforeCrash + `, '0/0')) FROM spock.subscription s WHERE s.sub_id::bigint = $1`
 	// In protocol 4, COMMIT has a byte for the kind, one for flags, two positions and the time.
 	commits = `SELECT coalesce(jsonb_agg(jsonb_build_object('lsn', c.lsn,
@@ -27,7 +27,7 @@ func (Dialect) Repetition() (bound, commits, pass string) {
 			+ ('x' || encode(substring(c.data FROM 19 FOR 8), 'hex'))::bit(64)::bigint * interval '1 microsecond')), '[]')
 	FROM pg_logical_slot_peek_binary_changes($1, $3::pg_lsn, 500000, VARIADIC $2::text[]) c
 	WHERE chr(get_byte(c.data, 0)) = 'C' AND c.lsn <= $3::pg_lsn`
-	pass = `WITH own AS MATERIALIZED (
+	advance = `WITH own AS MATERIALIZED (
 		SELECT x.id, c.roident, c.timestamp AS at FROM (
 			SELECT (x % 4294967296)::text::xid AS id
 			FROM (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS next) n,
@@ -43,5 +43,5 @@ func (Dialect) Repetition() (bound, commits, pass string) {
 	)
 	SELECT to_jsonb(count(pg_replication_origin_advance(origin, lsn)) > 0) FROM applied
 	WHERE lsn > coalesce(pg_replication_origin_progress(origin, false), '0/0')`
-	return bound, commits, pass
+	return bound, commits, advance
 }

@@ -55,7 +55,7 @@ func (r *Run) repairDiscarded(ctx context.Context, p planner.Plan, touched []*ke
 		since.Pass(found)
 	}
 	if r.unrepaired != nil { // a row that stays missing makes Spock discard each further UPDATE
-		return transactions, repaired, nil
+		return transactions, repaired, nil //nolint:nilerr // the result of the step reports it
 	}
 	return transactions, repaired, &topology.Fault{
 		Class: topology.Transient, Code: "rows_differ", Hint: "on all nodes: ALTER SYSTEM SET spock.exception_behaviour = 'sub_disable'; SELECT pg_reload_conf()",

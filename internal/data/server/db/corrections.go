@@ -20,7 +20,7 @@ const (
 func Correcting(span keyset.Span) topology.LSN {
 	first := max(span.First/millisecond, 1)
 	seconds := min(max(span.Last-first*millisecond+second-1, 0)/second, longestSpan)
-	return topology.LSN(first)<<spanBits | topology.LSN(seconds) //nolint:gosec // neither is negative
+	return topology.LSN(first)<<spanBits | topology.LSN(seconds)
 }
 
 // Corrected returns the span in a repair's origin LSN, if the repair is a correction.

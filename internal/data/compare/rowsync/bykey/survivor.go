@@ -284,7 +284,7 @@ func (s *Survivor) takeOrigin(ctx context.Context, name []byte, others []*Surviv
 		select {
 		case <-ctx.Done():
 			return err
-		case <-time.After(50 * time.Millisecond):
+		case <-time.After(min(time.Millisecond+time.Since(begun)/4, 50*time.Millisecond)): // most repairs are brief
 		}
 	}
 }
