@@ -13,7 +13,7 @@ func TestCodesAreDocumented(t *testing.T) {
 	source, entries := codesInSource(t), codesWithEntries(t)
 	// The scan misses codes that are put together at run time or are part of a sentence, and the values of conflict.Reason
 	// that mean a problem.
-	for _, code := range []string{"nats_tls", "mode_auto", "view_stale", "takeover_slow", "time_unknown", "deletion_unknown", "same_write", "shared_sequence"} {
+	for _, code := range []string{"nats_tls", "mode_auto", "view_stale", "takeover_slow", "time_unknown", "deletion_unknown", "same_write", "shared_sequence", "sum_unknown"} {
 		source[code] = "listed in this test"
 	}
 	for _, code := range slices.Sorted(maps.Keys(source)) {
