@@ -204,6 +204,9 @@ func (a *applier) save(ctx context.Context, b *Table, all []loser) error {
 		}
 		var saved []gate.Saved
 		for i, l := range some {
+			if l.fate == gate.Discarded && l.op.onlyAddsTo(local[i]) {
+				l.fate = gate.Overwritten
+			}
 			l.op.saved = l.op.saved || l.fate == gate.Discarded
 			if l.fate == gate.Discarded || local[i].Values != nil {
 				saved = append(saved, a.version(l, local[i], now))
@@ -270,4 +273,21 @@ func (o *op) sent() (out gate.Saved) {
 		}
 	}
 	return out
+}
+
+// onlyAddsTo is Change.onlyAdds for a row that has been read. Such a change is applied although the row is newer. The
+// row then has the change's timestamp, so that the origin's next change replaces it without a conflict.
+func (o *op) onlyAddsTo(row gate.Saved) (adds bool) {
+	sent := o.sent()
+	for _, p := range o.st.Params {
+		column := o.Table.Columns[p.At]
+		name := []string{column.Name}
+		switch {
+		case column.DeltaApply:
+			adds = adds || p.Old
+		case schema.Digest(sent.ValuesOf(name)) != schema.Digest(row.ValuesOf(name)):
+			return false
+		}
+	}
+	return adds
 }
