@@ -89,7 +89,7 @@ func TestRelaying(t *testing.T) {
 			m.loseSlot()
 			m.Self, m.Orders.Policy.Readmit = "n1", true
 			link := planner.Direction{Provider: "n1", Subscriber: "n3"}
-			m.Stopped = map[string]planner.Refusal{link.PlanID(m.Observation.Cluster): {Remedy: "healer node readmit n3"}}
+			m.Stopped = map[string]planner.Refusal{link.PlanID(m.Observation.Cluster): {Reason: planner.NoRelay}}
 		}, "(readmit n3)"},
 		"all slots of n1 gone": {func(m *cutMesh) { m.node(1).Slots, m.Orders.Policy.Readmit = nil, true }, "(no_relay n1) (readmit n1)"},
 		"goes on":              {func(m *cutMesh) { m.relayed(2) }, round},

@@ -157,7 +157,7 @@ func (w World) needsReadmission(node string) bool {
 	refused := w.Relaying(RelayRequest{}).Refused
 	return slices.ContainsFunc(linksWithoutSlot(node, w.Observation), func(e linkEnds) bool {
 		r := refused[e.Direction]
-		if stop := w.Stopped[e.PlanID(w.Observation.Cluster)]; r == nil && strings.Contains(stop.Remedy, "node readmit") {
+		if stop := w.Stopped[e.PlanID(w.Observation.Cluster)]; r == nil && stop.Reason == NoRelay {
 			return endToReadmit(e, w.Observation) == node
 		}
 		return r != nil && r.Reason == NoRelay && !r.Wait && r.Node == node

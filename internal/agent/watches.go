@@ -107,6 +107,8 @@ func (c *comparer) compareKeyless(ctx context.Context) error {
 	err := c.servers[c.node].JSON(ctx, &tables, keylessSQL)
 	for _, table := range tables {
 		c.whole.Owe(table, "it has no key, and changes were applied out of order")
+	}
+	if len(tables) > 0 {
 		c.whole.Retry()
 	}
 	return err

@@ -3,6 +3,7 @@ package spock
 import (
 	"fmt"
 
+	"healer/internal/data/server/repeats"
 	"healer/internal/data/server/schema"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -77,9 +78,9 @@ func (Dialect) Output() string { return wire.Plugin }
 // shows its subscription in its name (spock_worker_register in src/spock_worker.c): spock
 // apply <database>:<subscription>, or spock sync <table> <database>:<subscription>.
 func (Dialect) Subscriptions(g engine.Grants) string {
-	progress, replayed, repeats := `'0/0'::pg_lsn`, `'0/0'::pg_lsn`, `false`
+	progress, replayed, repeating := `'0/0'::pg_lsn`, `'0/0'::pg_lsn`, `false`
 	if g.Progress {
-		repeats = failsToRepeat
+		repeating = repeats.Failing
 		replayed = `coalesce((SELECT o.local_lsn FROM pg_show_replication_origin_status() o WHERE o.local_id = s.sub_origin AND o.external_id IS NULL), '0/0')`
 		progress = progressed(`(SELECT o.remote_lsn FROM pg_show_replication_origin_status() o WHERE o.external_id = s.sub_slot_name::text)`)
 	}
@@ -94,7 +95,7 @@ func (Dialect) Subscriptions(g engine.Grants) string {
 			AND has_function_privilege('spock.sub_enable(name, boolean)', 'EXECUTE'),
 		'conninfo', i.if_dsn, 'peer', s.sub_origin::bigint, 'progress', ` + progress + `,
 		'replayed', ` + replayed + `,
-		'halted', CASE WHEN s.sub_enabled THEN ` + repeats + ` ELSE ` + halted(progress) + ` END,
+		'halted', CASE WHEN s.sub_enabled THEN ` + repeating + ` ELSE ` + halted(progress) + ` END,
 		'unready', (SELECT count(*) FROM spock.local_sync_status y
 			WHERE y.sync_subid = s.sub_id AND y.sync_status NOT IN ('r', 'y')),
 		'workers', coalesce((

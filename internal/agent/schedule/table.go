@@ -131,7 +131,7 @@ func (t *Table) Inform(w *planner.World) {
 	}
 	for _, r := range t.of(relays) {
 		if r.refusal != nil && !r.refusal.Wait {
-			w.Stopped[r.direction.PlanID(w.Observation.Cluster)] = planner.Refusal{Remedy: r.refusal.Remedy}
+			w.Stopped[r.direction.PlanID(w.Observation.Cluster)] = planner.Refusal{Reason: planner.Reason(r.refusal.Reason)}
 		}
 	}
 }
