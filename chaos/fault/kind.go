@@ -132,7 +132,7 @@ func Kinds() []Entry {
 		{Kind: ColumnDrop, Text: "a column of `item` is dropped", Proof: "the nodes have accepted it", Needs: needsClients, Takes: with("peer", "delay"), inject: asChore((*chore).dropColumn)},
 		{Kind: BulkLoad, Text: "one `COPY` adds 1,000 rows to `item`", Proof: "the transaction has committed", Needs: needsClients, Takes: node, Requires: node, inject: asChore((*chore).load)},
 		{Kind: Purge, Text: "one `DELETE` removes up to two thirds of `item`", Proof: "the transaction has committed", Needs: needsClients, Takes: node, Requires: node, inject: asChore((*chore).purge)},
-		{Kind: Deploy, Text: "the application's next release is migrated on this node alone", Proof: "the transaction has committed", Needs: "`hands_off: true`", Takes: node, Requires: node, inject: deploy},
+		{Kind: Deploy, Text: "the application's next release is migrated on this node alone", Proof: "the transaction has committed; for roaming clients, it is queued", Needs: "`hands_off` or `roaming`", Takes: node, Requires: node, inject: deploy},
 		{Kind: Switchover, Text: "the node is told to hand the role of the primary to the peer; left out if it refuses for 3 seconds", Proof: "its agent names the new primary", Needs: needsPrimary, Takes: with("peer"), Requires: node, inject: switchover},
 		{Kind: HAProxyReload, Text: "HAProxy is reloaded, and its old worker keeps its sessions", Proof: "its master has started a new worker", Needs: needsPrimary, inject: haproxyReload},
 		{Kind: LongAbsence, Text: "the host is lost, and the others write WAL until they have given up its slots", Proof: "the slots are gone", Needs: needsPrimary, Takes: node, Requires: node, inject: longAbsence},

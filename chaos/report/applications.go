@@ -20,8 +20,8 @@ func sections() []section {
 		{"overlaps", func(r Result) bool { return strings.HasPrefix(r.Name, "overlap-") }, overlapRuns},
 		{"roaming", func(r Result) bool { return strings.HasPrefix(r.Name, "roaming-") }, roamingRuns},
 		{"wallets", func(r Result) bool { return strings.HasPrefix(r.Name, "wallets-") }, walletRuns},
-		{"quorum", func(r Result) bool { return r.Commit == "quorum" }, quorumRuns},
 		{"deploys", func(r Result) bool { return r.DDLTriggers && r.Writers == "" }, deployRuns},
+		{"quorum", func(r Result) bool { return r.Commit == "quorum" }, quorumRuns},
 		{"chaos", func(Result) bool { return true }, Markdown},
 	}
 }
@@ -80,8 +80,31 @@ func overlapRuns(all []Result) string {
 }
 
 func deployRuns(all []Result) string {
-	return byNodes(all, []string{"a real choice was drawn, and asked for", "a person was needed otherwise"}, func(runs []Result) []int {
-		return []int{howMany(runs, func(r Result) bool { return len(r.Decisions) > 0 }), howMany(runs, needsPerson)}
+	titles := []string{
+		"with a quorum", "writes acknowledged", "releases", "retries", "late writes", "of these, by a fenced node",
+		"no person was needed", "one was: for a planted duplicate", "for a fenced node's rows", "otherwise",
+	}
+	return byNodes(all, titles, func(runs []Result) []int {
+		var acknowledged, releases, retries, late, unsent, nobody, planted, fenced, otherwise int
+		for _, r := range runs {
+			acknowledged += r.Acknowledged
+			releases += r.Releases
+			retries += r.Retries
+			late += r.LateWrites
+			unsent += r.Unsent
+			switch {
+			case slices.Equal(r.NeedsPerson, []string{"fenced_rows"}):
+				fenced++
+			case needsPerson(r):
+				otherwise++
+			case len(r.Decisions) > 0:
+				planted++
+			case !r.Failed():
+				nobody++
+			}
+		}
+		quorum := howMany(runs, func(r Result) bool { return r.Commit == "quorum" })
+		return []int{quorum, acknowledged, releases, retries, late, unsent, nobody, planted, fenced, otherwise}
 	})
 }
 

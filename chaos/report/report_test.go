@@ -205,6 +205,25 @@ func TestRoamingTable(t *testing.T) {
 	}
 }
 
+func TestDeploysTable(t *testing.T) {
+	const marks = "<!-- deploys: written by make chaos-docs -->\n<!-- deploys: end -->\n"
+	document := filepath.Join(t.TempDir(), "chaos.md")
+	if err := os.WriteFile(document, []byte(marks), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := report.Rewrite(document, []report.Result{
+		{Nodes: 3, DDLTriggers: true, Commit: "quorum", Acknowledged: 900, Releases: 6, Retries: 2},
+		{Nodes: 3, DDLTriggers: true, LateWrites: 5, Unsent: 5, NeedsPerson: []string{"fenced_rows"}},
+		{Nodes: 3, DDLTriggers: true, LateWrites: 3, NeedsPerson: []string{"schema_unconverted"}},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	got, err := os.ReadFile(document)
+	if err != nil || !strings.Contains(string(got), "| 3 | 3 | 1 | 900 | 6 | 2 | 8 | 5 | 1 | 0 | 1 | 1 | 0 | 0 |\n") {
+		t.Errorf("%v\n%s", err, got)
+	}
+}
+
 func TestWalletsTable(t *testing.T) {
 	const marks = "<!-- wallets: written by make chaos-docs -->\n<!-- wallets: end -->\n"
 	document := filepath.Join(t.TempDir(), "chaos.md")

@@ -51,6 +51,11 @@ type Result struct {
 	// until the run gave up, in milliseconds.
 	Handovers int   `json:"handovers,omitempty"`
 	HealthyMS int64 `json:"healthy_ms,omitempty"`
+	// Releases is how many migrations of their tables committed, Retries how many attempts did not. LateWrites is how
+	// many writes a release has missed; Unsent is then how many of these a fenced node made.
+	Releases   int `json:"releases,omitempty"`
+	Retries    int `json:"retries,omitempty"`
+	LateWrites int `json:"late_writes,omitempty"`
 	// Faults are the kinds of the faults that were made.
 	Faults     []string          `json:"faults"`
 	Violations []check.Violation `json:"violations"`

@@ -39,6 +39,7 @@ type Drawing struct {
 	Primary bool
 	Writers string
 	// Roaming draws late links and lost nodes under clients that write from node to node, in place of the plots.
+	// With Deploys, releases migrate their tables.
 	Roaming bool
 	// Commit is as in Scenario; quorum adds plots of its own.
 	Commit string
@@ -73,6 +74,8 @@ func (d Drawing) Draw(seed uint64) *Scenario {
 	case d.Stalls:
 		s.Name = fmt.Sprintf("stall-%d", seed)
 		g.stall(s)
+	case d.Roaming && d.Deploys:
+		g.roamAndDeploy(s)
 	case d.Roaming:
 		g.roam(s)
 	case d.HandsOff && d.Engine == fault.Spock:

@@ -35,6 +35,37 @@ func (g *draw) roam(s *Scenario) {
 	}
 }
 
+// roamAndDeploy draws one plot for these clients, and six releases: one before the faults, three during and two after.
+func (g *draw) roamAndDeploy(s *Scenario) {
+	all := append(everydayPlots(),
+		plot{about: "a link is late", make: func(g *draw) { g.lateLink(Event{}, g.others()) }},
+		plot{about: "a node dies with unsent commits", make: func(g *draw) { g.loseUnevenly(Event{}, g.node(), true) }},
+	)
+	p := all[s.Seed%uint64(len(all))]
+	p.make(g)
+	s.Commit = cmp.Or(g.Commit, localCommit)
+	s.Name, s.About = fmt.Sprintf("deploys-%s-%d", s.Commit, s.Seed), p.about
+	s.Roaming, s.DDLTriggers, s.Rivals = true, true, s.Seed%10 == 0
+	g.workload = Workload{None: true}
+
+	const calm = 4 * time.Second
+	end := calm
+	for i, e := range g.events {
+		if e.After == "" {
+			g.events[i].At += calm
+			end = max(end, calm+e.At+e.For)
+		}
+	}
+	deploy := func(count int, from, to time.Duration) {
+		for range count {
+			g.add(Event{At: g.between(from, to), Fault: fault.Fault{Kind: fault.Deploy, Node: g.node()}})
+		}
+	}
+	deploy(1, time.Second, calm)
+	deploy(3, calm, end)
+	deploy(2, end, end+2*calm)
+}
+
 // lateLink delays the changes of the first node to the second. For counts from the proof, which takes twice the delay.
 func (g *draw) lateLink(e Event, ends []string) {
 	e.For = 2 * time.Second

@@ -37,6 +37,21 @@ func TestRoamingDraws(t *testing.T) {
 	}
 }
 
+func TestReleasesSurroundTheFaults(t *testing.T) {
+	d := Drawing{MinNodes: 3, MaxNodes: 5, Majors: []int{0}, Roaming: true, Deploys: true, Commit: quorumCommit}
+	for seed := range uint64(60) {
+		file, _ := d.Draw(seed).Marshal()
+		s, err := Parse(file)
+		if err != nil {
+			t.Fatalf("%v:\n%s", err, file)
+		}
+		timed := slices.DeleteFunc(s.Schedule, func(e Event) bool { return e.After != "" })
+		if len(timed) < 7 || timed[0].Kind != fault.Deploy || timed[len(timed)-1].Kind != fault.Deploy {
+			t.Errorf("want faults between six releases:\n%s", file)
+		}
+	}
+}
+
 func TestRoamingMistakes(t *testing.T) {
 	for keys, want := range map[string]string{
 		"commit: quorum":                             "add ddl_triggers: true",

@@ -11,6 +11,7 @@ import (
 
 	"healer/api"
 	"healer/chaos/check"
+	"healer/chaos/fault"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/roaming"
 )
@@ -67,27 +68,58 @@ func (r *run) healUnderLoad(ctx context.Context) {
 		lastFault = max(lastFault, f.Until)
 	}
 	since := r.out.Run.Start.Add(lastFault)
+	healthy := r.orDoubts(r.lab.Healthy)
 	err := r.poll(ctx, since.Add(healthyWithin), func(ctx context.Context) error {
-		return errors.Join(r.roamers.WroteSince(lastFault), r.lab.Healthy(ctx))
+		return errors.Join(r.releasedAndWritten(lastFault), healthy(ctx))
 	})
 	r.out.healthyAfter = time.Since(since)
 	r.out.status = r.statusText(ctx)
 	if err != nil {
 		r.violate("under_load", "%s after the last fault had ended: %v", healthyWithin, err)
 		r.out.Run.NeedsPerson = check.NeedsPerson(r.hub.all())
-		if strings.Contains(r.out.status, question) {
-			r.out.Run.NeedsPerson = append(r.out.Run.NeedsPerson, question)
+		for _, code := range []string{question, unconverted} {
+			if strings.Contains(r.out.status, code) {
+				r.out.Run.NeedsPerson = append(r.out.Run.NeedsPerson, code)
+			}
 		}
+		r.doubted = "" // more is amiss
 		return
+	}
+	if r.doubted != "" {
+		r.out.Run.NeedsPerson = []string{unconverted}
+	} else if err := r.settleRivals(ctx); err != nil {
+		r.violate("under_load", "the planted duplicate: %v", err)
 	}
 	if err := r.poll(ctx, time.Now().Add(r.lim.Settle), r.wroteEnough); err != nil {
 		r.violate("under_load", "%v", err)
 	}
 }
 
+// settleRivals plants a duplicate if the scenario has one, and answers Healer's question about it.
+func (r *run) settleRivals(ctx context.Context) error {
+	if !r.s.Rivals || r.app != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.lim.Settle)
+	defer cancel()
+	if err := r.roamers.PlantRivals(ctx); err != nil {
+		return err
+	}
+	return r.poll(ctx, time.Now().Add(healthyWithin), func(ctx context.Context) error {
+		if strings.Contains(r.statusText(ctx), question) {
+			r.answer(ctx)
+		}
+		return errors.Join(r.sameShape(ctx), r.lab.Healthy(ctx))
+	})
+}
+
 func (r *run) wroteEnough(context.Context) error {
-	if n := r.roamers.History().Count().Acknowledged; n < leastWrites {
-		return fmt.Errorf("only %d writes were acknowledged, and a run needs %d", n, leastWrites)
+	least := leastWrites
+	if slices.Contains(r.s.Faults(), string(fault.Deploy)) { // these runs have one plot instead of three
+		least /= 2
+	}
+	if n := r.roamers.History().Count().Acknowledged; n < least {
+		return fmt.Errorf("only %d writes were acknowledged, and a run needs %d", n, least)
 	}
 	return nil
 }
@@ -108,7 +140,7 @@ func (r *run) judgeRoamers(ctx context.Context) {
 		return
 	}
 	limit := r.lim.Settle
-	if len(r.out.Violations) > 0 {
+	if len(r.out.Violations) > 0 || r.doubted != "" {
 		limit = releaseTime
 	}
 	var found []check.Violation
@@ -130,4 +162,5 @@ func (r *run) judgeRoamers(ctx context.Context) {
 		r.violate("settled", "%v", err)
 	}
 	r.out.Violations = append(r.out.Violations, found...)
+	r.judgeReleases(ctx)
 }

@@ -43,6 +43,8 @@ type Outcome struct {
 	// roamed is what the roaming clients did, healthyAfter the time from the last fault to health under their load.
 	roamed       roaming.History
 	healthyAfter time.Duration
+	// attempts are those to migrate their tables.
+	attempts []roaming.Attempt
 	// wallets is what the clients of a hands-off run on Spock did, verdict how that was judged.
 	wallets wallets.History
 	verdict wallets.Verdict
@@ -95,6 +97,8 @@ type run struct {
 	followers *oneserver.App
 	// roamers are those of one with Roaming.
 	roamers *roaming.App
+	// doubted is what the agents keep saying about their rows in doubt.
+	doubted string
 	// wallets takes the place of app on Spock.
 	wallets *wallets.App
 }
@@ -130,6 +134,7 @@ func (r *run) run(ctx context.Context) (err error) {
 	if r.s.Roaming {
 		vain = max(vain, healthyWithin/2) // for a rejoin under load
 		r.roam(ctx)
+		r.line.world = r.world()
 	}
 	defer func() { err = errors.Join(err, r.end(context.WithoutCancel(ctx))) }()
 	stopAsking := r.askAgents(ctx)
@@ -169,6 +174,12 @@ func (r *run) world() fault.World {
 			fault.World
 			*wallets.App
 		}{r.lab, r.wallets}
+	}
+	if r.work == nil && r.roamers != nil {
+		return struct {
+			fault.World
+			*roaming.App
+		}{r.lab, r.roamers}
 	}
 	if r.work == nil {
 		return r.lab

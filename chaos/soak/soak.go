@@ -206,12 +206,12 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 // supports.
 func (k *labCache) draw(ctx context.Context, seed uint64) (*scenario.Scenario, error) {
 	d := k.o.Drawing
-	if d.Failovers || d.Stalls || d.Roaming {
+	if d.Failovers || d.Stalls {
 		return d.Draw(seed), nil // any machine can make these faults
 	}
 	like := &scenario.Scenario{Engine: d.Engine, Verify: d.Verify, HandsOff: d.HandsOff, DDLTriggers: d.Deploys, Epoch: d.Epoch(seed)}
 	like.Nodes, like.PG = d.Size(seed)
-	if d.Primary {
+	if d.Primary || d.Roaming {
 		like = d.Draw(seed) // for its settings
 	}
 	l, err := k.get(ctx, like)
@@ -300,6 +300,7 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 			line.Commit = cmp.Or(s.Commit, "local")
 			line.Transactions += c.Transactions
 			line.Acknowledged, line.Handovers, line.Moves = c.Acknowledged, c.Handovers, c.Moves
+			out.countReleases(&line)
 			line.HealthyMS = out.healthyAfter.Milliseconds()
 			line.Rebuilt = rebuilt(out.Run.Events)
 		}
@@ -355,6 +356,7 @@ func keep(dir string, s *scenario.Scenario, out Outcome, line report.Result, l *
 	}
 	if s.Roaming {
 		files["roaming.json"] = out.roamed
+		files["releases.json"] = out.attempts
 	}
 	for name, what := range files {
 		b, err := json.Marshal(what)

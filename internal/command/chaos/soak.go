@@ -99,7 +99,8 @@ Exit codes: 0 no violation; 1 a run could not be carried out or checked; 2 a vio
 	fl.BoolVar(&f.failovers, "failovers", f.failovers, "in each run a lagging standby is promoted or a backup restored, under clients with serial and foreign keys")
 	fl.BoolVar(&f.handsOff, "hands-off", f.handsOff, "agents have that profile, and an application updates, upserts and creates the same rows on all nodes; "+
 		"on Spock, delta-apply balances")
-	fl.BoolVar(&f.deploys, "deploys", f.deploys, "as --hands-off, and the application's releases migrate one node around the faults, with ddl_triggers")
+	fl.BoolVar(&f.deploys, "deploys", f.deploys, "as --hands-off, and the application's releases migrate one node around the faults, with ddl_triggers; "+
+		"with --roaming, they migrate its tables")
 	fl.BoolVar(&f.primary, "primary", f.primary, "clients write only through HAProxy's port of the primary, and must see one server while the role moves")
 	fl.BoolVar(&f.roaming, "roaming", f.roaming,
 		"clients hand rows from node to node, tenants leave failed nodes, and all nodes must end as one server would")
@@ -186,9 +187,9 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 			"--verify or --engine: it injects its own kind of faults, and needs PostgreSQL's built-in replication"))
 	}
 	d.Roaming = f.roaming
-	others := []bool{d.Primary, f.overlaps, d.HandsOff, f.stalls, f.failovers, f.verify, f.plot != "", d.Engine != ""}
+	others := []bool{d.Primary, f.overlaps, f.handsOff, f.stalls, f.failovers, f.verify, f.plot != "", d.Engine != ""}
 	if d.Roaming && slices.Contains(others, true) {
-		errs = append(errs, errors.New("--roaming cannot be used with --primary, --overlaps, --hands-off, --deploys, "+
+		errs = append(errs, errors.New("--roaming cannot be used with --primary, --overlaps, --hands-off, "+
 			"--stalls, --failovers, --plot, --verify or --engine: it has its own clients and faults"))
 	}
 	d.Overlaps = f.overlaps
@@ -302,6 +303,7 @@ func (f soakFlags) run(cmd *cobra.Command, d scenario.Drawing) error {
 			fmt.Fprintf(summary, "the longest time without a write was %d ms, in %s\n", longest.PauseMS, longest.Name)
 		}
 	}
+	needsNobody := f.overlaps || f.roaming && !f.deploys
 	switch {
 	case ctx.Err() != nil:
 		return interrupted()
@@ -309,7 +311,7 @@ func (f soakFlags) run(cmd *cobra.Command, d scenario.Drawing) error {
 		return err
 	case t.Violated > 0:
 		return violated("%d of %d runs have violations; see %s", t.Violated, t.Runs, f.keep)
-	case (f.overlaps || f.roaming) && t.NeedPerson > 0:
+	case needsNobody && t.NeedPerson > 0:
 		return violated("%d of %d runs needed a person; see %s", t.NeedPerson, t.Runs, f.keep)
 	case t.Troubled > 0:
 		return fmt.Errorf("%d of %d test runs ended with an error, so they neither passed nor failed; their logs are in directory %s", t.Troubled, t.Runs, f.keep)
@@ -353,6 +355,10 @@ func writeResult(cmd *cobra.Command, output string, l report.Result) error {
 		fmt.Fprintf(w, "waited %d ms for health after the last fault\n", l.HealthyMS)
 	} else if l.Commit != "" {
 		fmt.Fprintf(w, "  commit: %s; of %d acknowledged writes %d are lost\n", l.Commit, l.Acknowledged, l.Lost)
+	}
+	if l.Releases+l.Retries > 0 {
+		fmt.Fprintf(w, "  %d releases, %d retries; %d late writes, %d of them by a fenced node\n",
+			l.Releases, l.Retries, l.LateWrites, l.Unsent)
 	}
 	if len(l.Skipped) > 0 {
 		fmt.Fprintf(w, "  %d of its faults were not made\n", len(l.Skipped))

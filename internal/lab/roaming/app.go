@@ -41,10 +41,15 @@ func (o Options) names() (all []string) {
 	return all
 }
 
+func (o Options) connect(ctx context.Context, node string) (*pgx.Conn, error) {
+	return o.Nodes[slices.Index(o.names(), node)].On.Connect(ctx)
+}
+
 // App is the application.
 type App struct {
 	nodes   []workload.Node
 	clients []*client
+	tool    *tool
 	stop    context.CancelFunc
 	done    sync.WaitGroup
 }
@@ -64,6 +69,8 @@ func Start(ctx context.Context, o Options) *App {
 			a.done.Go(func() { c.run(ctx) })
 		}
 	}
+	a.tool = &tool{opts: o, id: len(a.clients), queue: make(chan string, len(changes()))}
+	a.done.Go(func() { a.tool.run(ctx) })
 	return a
 }
 
@@ -78,7 +85,7 @@ func (a *App) History() History {
 	h := History{}
 	for _, c := range a.clients {
 		writes, _ := c.progress()
-		h[c.String()] = Story{Writes: writes, Ends: map[string]State{}}
+		h[c.String()] = Story{Client: c.id, Table: c.table, Writes: writes, Ends: map[string]State{}}
 	}
 	return h
 }

@@ -134,7 +134,7 @@ func (c *client) open(ctx context.Context, node string) error {
 	if c.conns[node] != nil {
 		return nil
 	}
-	conn, err := c.opts.Nodes[slices.Index(c.opts.names(), node)].On.Connect(ctx)
+	conn, err := c.opts.connect(ctx, node)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,8 @@ type History map[string]Story
 
 // Story is what one client did, and what became of it.
 type Story struct {
+	Client int     `json:"client"`
+	Table  string  `json:"table"`
 	Writes []Write `json:"writes"`
 	// Ends has what each node had of the client at the end.
 	Ends map[string]State `json:"ends"`
@@ -29,12 +31,13 @@ func (s State) has(w Write) bool { return slices.Contains(s.Ledger, w.Number) }
 
 // Row is a version of a row, made by the write with that number.
 type Row struct {
-	ID     int `json:"id"`
-	Value  int `json:"value"`
-	Number int `json:"number"`
+	ID int `json:"id"`
+	// Value has a fraction if a conversion has missed it.
+	Value  float64 `json:"value"`
+	Number int     `json:"number"`
 }
 
-func (r Row) String() string { return fmt.Sprintf("(row %d = %d, by #%d)", r.ID, r.Value, r.Number) }
+func (r Row) String() string { return fmt.Sprintf("(row %d = %v, by #%d)", r.ID, r.Value, r.Number) }
 
 // The values of Write.Command.
 const (
@@ -52,6 +55,8 @@ type Write struct {
 	Ended  time.Duration `json:"ended"`
 	// Moved: a tenant has come to this node because its own had failed.
 	Moved bool `json:"moved,omitempty"`
+	// Changes are those that releases had made to the table on that node.
+	Changes []string `json:"changes,omitempty"`
 
 	// Command is applied to the rows with these IDs. Amounts has the value that each gets, or that is added to it.
 	Command string `json:"command"`

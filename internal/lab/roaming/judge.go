@@ -100,10 +100,10 @@ func (w Write) apply(rows []Row) []Row {
 		at := slices.IndexFunc(rows, func(r Row) bool { return r.ID == id })
 		switch {
 		case w.Command == insertRows:
-			rows = append(rows, Row{id, w.Amounts[i], w.Number})
+			rows = append(rows, Row{id, float64(w.Amounts[i]), w.Number})
 		case at < 0:
 		case w.Command == updateRows:
-			rows[at] = Row{id, rows[at].Value + w.Amounts[i], w.Number}
+			rows[at] = Row{id, rows[at].Value + float64(w.Amounts[i]), w.Number}
 		default:
 			rows = slices.Delete(rows, at, at+1)
 		}

@@ -81,7 +81,7 @@ func TestJudge(t *testing.T) {
 		},
 	} {
 		ends := map[string]State{"n1": c.ends[0], "n2": c.ends[len(c.ends)-1]}
-		found, got := Judge(History{"client": {c.writes, ends}}), ""
+		found, got := Judge(History{"client": {Writes: c.writes, Ends: ends}}), ""
 		for _, v := range found {
 			got += v.Checker
 		}
@@ -97,7 +97,7 @@ func TestViolationHasTheHistory(t *testing.T) {
 		wrote(2, "n2", updateRows, 10, unknown, Row{0, 11, 2}),
 		wrote(3, "n3", updateRows, 100, acked, Row{0, 101, 3}),
 	}
-	h := History{"client": {writes, map[string]State{"n1": state(writes[2].Left, 1, 2, 3)}}}
+	h := History{"client": {Writes: writes, Ends: map[string]State{"n1": state(writes[2].Left, 1, 2, 3)}}}
 	want := strings.Join([]string{
 		"client: #3 left [(row 0 = 101, by #3)] on n3; one server would have [(row 0 = 111, by #3)]",
 		"#1 on n1, 1.000s to 1.001s: INSERT rows [0] by [1] left [(row 0 = 1, by #1)]: committed",

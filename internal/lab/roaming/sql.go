@@ -3,7 +3,6 @@ package roaming
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -22,12 +21,27 @@ const (
 	account = "roaming.account"
 )
 
+// Shape is a view of what all nodes must agree on besides the clients' rows.
+const Shape = "roaming.shape"
+
+const shapeSQL = `select concat_ws(' ', table_name, column_name, data_type, is_nullable)
+		from information_schema.columns where table_schema = 'roaming'
+	union all select indexdef from pg_indexes where schemaname = 'roaming'
+	union all select pg_get_constraintdef(oid) from pg_constraint
+		where connamespace = to_regnamespace('roaming') and contype = 'c'
+	union all select change from roaming.release
+	union all select owner from roaming.name`
+
 // Schema returns the SQL that every node runs before anything is replicated.
 func Schema() []string {
-	const columns = `client int, id int, value int not null, number int not null`
+	const columns = `client int, id int, value int not null, number int not null, note int`
 	all := []string{
 		`create schema roaming`,
 		`create table roaming.ledger (client int, number int, primary key (client, number))`,
+		`create table roaming.release (change text primary key, tables text[] not null)`,
+		`create table roaming.name (id uuid primary key, name text not null unique, owner text not null)`,
+		`create table roaming.mention (id uuid primary key, name uuid not null references roaming.name)`,
+		`create view ` + Shape + ` (line) as ` + shapeSQL,
 		`create table ` + keyless + ` (` + columns + `)`,
 		`alter table ` + keyless + ` replica identity full`,
 	}
@@ -40,45 +54,54 @@ func Schema() []string {
 // lockSQL waits for the end of a transaction that the client has given up on this node. Until then it may yet commit.
 const lockSQL = `select pg_advisory_xact_lock(hashtext('roaming'), $1)`
 
-// rowsSQL is an expression for the rows of client $1.
-func (c *client) rowsSQL() string {
-	return fmt.Sprintf(`(select json_agg(r order by id, number) from %s r where client = $1)`, c.table)
-}
-
 // read returns the client's rows, and its ledger from that number on.
 func (c *client) read(ctx context.Context, conn *pgx.Conn, from int) (State, error) {
 	const ledgerSQL = `array(select number from roaming.ledger where client = $1 and number >= $2)`
 	var s State
+	f, err := readForm(ctx, conn, c.table)
+	if err != nil {
+		return s, err
+	}
 	var b pgx.Batch
 	b.Queue(lockSQL, c.id)
-	b.Queue(`select `+c.rowsSQL()+`, `+ledgerSQL, c.id, from).QueryRow(func(row pgx.Row) error {
+	b.Queue(`select `+f.rowsSQL()+`, `+ledgerSQL, c.id, from).QueryRow(func(row pgx.Row) error {
 		return row.Scan(&s.Rows, &s.Ledger)
 	})
-	err := conn.SendBatch(ctx, &b).Close()
+	f.confirm(&b)
+	err = conn.SendBatch(ctx, &b).Close()
 	return s, err
 }
 
 // transact makes a write, and fills in what it has left.
 func (c *client) transact(ctx context.Context, conn *pgx.Conn, w *Write) (history.Outcome, error) {
+	f, err := readForm(ctx, conn, c.table)
+	if err != nil {
+		return history.Failed, err
+	}
+	w.Changes = f.changes
 	var b pgx.Batch
 	b.Queue(`begin`)
 	b.Queue(lockSQL, c.id)
 	b.Queue(`insert into roaming.ledger values ($1, $2)`, c.id, w.Number)
 	for i, id := range w.IDs {
-		const where = ` where client = $1 and id = $2`
 		switch w.Command {
 		case insertRows:
-			b.Queue(`insert into `+c.table+` values ($1, $2, $3, $4)`, c.id, id, w.Amounts[i], w.Number)
+			b.Queue(f.insertSQL(), c.id, id, w.Amounts[i], w.Number)
 		case updateRows:
-			b.Queue(`update `+c.table+` set value = value + $3, number = $4`+where, c.id, id, w.Amounts[i], w.Number)
+			b.Queue(f.updateSQL(), c.id, id, w.Amounts[i], w.Number)
 		case deleteRows:
-			b.Queue(`delete from `+c.table+where, c.id, id)
+			b.Queue(`delete from `+f.name()+whereSQL, c.id, id)
 		}
 	}
-	b.Queue(`select `+c.rowsSQL(), c.id).QueryRow(func(row pgx.Row) error { return row.Scan(&w.Left) })
+	b.Queue(`select `+f.rowsSQL(), c.id).QueryRow(func(row pgx.Row) error { return row.Scan(&w.Left) })
+	f.confirm(&b)
 	if err := conn.SendBatch(ctx, &b).Close(); err != nil {
 		return history.Failed, err
 	}
+	return commit(ctx, conn)
+}
+
+func commit(ctx context.Context, conn *pgx.Conn) (history.Outcome, error) {
 	_, err := conn.Exec(ctx, `commit`)
 	if err == nil {
 		return history.Committed, nil

@@ -3,6 +3,7 @@ package bench
 import (
 	"fmt"
 	"strconv"
+	"time"
 
 	"healer/internal/lab/localpg"
 )
@@ -20,5 +21,16 @@ func WithTables(nodes, major, tables int) localpg.Options {
 			"wal_retrieve_retry_interval": "5s", "wal_sender_timeout": "60s", "wal_receiver_timeout": "60s", "shared_buffers": "128MB",
 			"max_locks_per_transaction": strconv.Itoa(64 + tables/20), // CREATE SUBSCRIPTION locks each table
 		},
+	}
+}
+
+// DelayLinks puts a round trip on the replication between any two nodes.
+func DelayLinks(mesh *localpg.Mesh, rtt time.Duration) {
+	for _, from := range mesh.Names() {
+		for _, to := range mesh.Names() {
+			if from != to {
+				mesh.Link(from, to).Delay(rtt / 2)
+			}
+		}
 	}
 }

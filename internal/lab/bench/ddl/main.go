@@ -1,5 +1,6 @@
 // Command ddl measures the event triggers that record schema changes: how soon a change is on all nodes, how long
-// replication stands still for it, and what they cost an application that makes temporary tables.
+// replication stands still for it, what they cost an application that makes temporary tables, and how long a
+// migration holds up the writers of other nodes.
 package main
 
 import (
@@ -8,6 +9,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -24,10 +26,12 @@ const (
 )
 
 type options struct {
-	tables        []int
-	runs, major   int
-	program, json string
-	docs          bool
+	tables         []int
+	runs, major    int
+	program, json  string
+	only, lockJSON string
+	rtt            time.Duration
+	docs           bool
 }
 
 func main() { bench.Main(run) }
@@ -36,6 +40,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	o, err := parse(args)
 	if err != nil {
 		return err
+	}
+	if o.only != "triggers" {
+		if err := runLock(ctx, o, out); err != nil || o.only == "lock" {
+			return err
+		}
 	}
 	var r figures.DDL
 	for _, tables := range o.tables {
@@ -55,9 +64,15 @@ func parse(args []string) (o options, err error) {
 	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version, 17 or later; 0: the newest there is")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
 	flags.StringVar(&o.json, "out", "bench/out/ddl.json", "the file for the results")
+	flags.StringVar(&o.lockJSON, "out-lock", "bench/out/ddl-lock.json", "the file for those of the lock")
+	flags.StringVar(&o.only, "only", "", "measure only this part: lock or triggers")
+	flags.DurationVar(&o.rtt, "rtt", 40*time.Millisecond, "the round trip between the nodes, for the lock")
 	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return o, err
+	}
+	if !slices.Contains([]string{"", "lock", "triggers"}, o.only) {
+		return o, fmt.Errorf("-only %s: use lock or triggers", o.only)
 	}
 	for n := range strings.SplitSeq(tables, ",") {
 		size, err := strconv.Atoi(n)

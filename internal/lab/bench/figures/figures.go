@@ -100,6 +100,7 @@ func source(mark string) (string, writer) {
 		"writers":   {"writers.json", marked(mark, Writers.Table)},
 		"idle":      {"idle.json", marked(mark, Idle.Table)},
 		"ddl":       {"ddl.json", marked(mark, DDL.ChangeTable)},
+		"lock":      {"ddl-lock.json", marked(mark, Locks.Table)},
 		"temporary": {"ddl.json", marked(mark, DDL.TemporaryTable)},
 		"rescue":    {"rescue.json", marked(mark, Replays.Table)},
 

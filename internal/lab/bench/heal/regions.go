@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 
+	"healer/internal/lab/bench/bench"
 	"healer/internal/lab/localpg"
 )
 
@@ -36,12 +37,6 @@ func (c *cluster) dsn(from, to string) string {
 // heal ends the faults of all links, and leaves their distance.
 func (c *cluster) heal() error {
 	err := c.Mesh.Heal()
-	for _, from := range c.Mesh.Names() {
-		for _, to := range c.Mesh.Names() {
-			if from != to {
-				c.Mesh.Link(from, to).Delay(c.opts.rtt / 2)
-			}
-		}
-	}
+	bench.DelayLinks(c.Mesh, c.opts.rtt)
 	return err
 }

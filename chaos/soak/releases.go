@@ -1,0 +1,95 @@
+package soak
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"healer/api"
+	"healer/chaos/history"
+	"healer/chaos/report"
+	"healer/internal/lab/roaming"
+)
+
+// fencedRows replaces the code unconverted if the run proves that a fenced node wrote all those rows.
+const fencedRows = "fenced_rows"
+
+// releasedAndWritten returns nil if all releases have committed, and each roaming client has written after them and
+// after that time.
+func (r *run) releasedAndWritten(since time.Duration) error {
+	attempts, err := r.roamers.Released()
+	for _, a := range attempts {
+		since = max(since, a.Ended)
+	}
+	return errors.Join(err, r.roamers.WroteSince(since))
+}
+
+// doubts returns the reasons of all agents if they report rows in doubt and nothing else.
+func (r *run) doubts(ctx context.Context) string {
+	var reasons []string
+	err := r.lab.Cluster().Reports(ctx, func(s api.Status) error {
+		reasons = append(reasons, s.Reasons...)
+		return nil
+	})
+	if err != nil || slices.ContainsFunc(reasons, func(why string) bool { return !strings.Contains(why, unconverted) }) {
+		return ""
+	}
+	return strings.Join(reasons, "\n")
+}
+
+// orDoubts returns a condition that also holds when Healer keeps asking a person to check rows, and records that.
+func (r *run) orDoubts(healthy func(context.Context) error) func(context.Context) error {
+	since := time.Now()
+	return func(ctx context.Context) error {
+		err := healthy(ctx)
+		r.doubted = ""
+		if err == nil {
+			since = time.Now()
+			return nil
+		}
+		said := r.doubts(ctx)
+		if said == "" {
+			since = time.Now()
+		}
+		if time.Since(since) < secondThoughts {
+			return err
+		}
+		r.doubted = said
+		return nil
+	}
+}
+
+// judgeReleases compares the nodes' schemas, and finds out who wrote the rows in doubt.
+func (r *run) judgeReleases(ctx context.Context) {
+	r.out.attempts, _ = r.roamers.Released() // healUnderLoad has reported the error
+	if roaming.OnlyFenced(r.doubted, r.out.roamed.LateWrites(r.out.attempts)) {
+		r.out.Run.NeedsPerson = []string{fencedRows}
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.lim.Patience)
+	defer cancel()
+	if err := r.sameShape(ctx); err != nil {
+		r.violate("release", "%v", err)
+	}
+}
+
+func (r *run) sameShape(ctx context.Context) error {
+	return r.alike(ctx, `md5(string_agg(line, ',' order by line))`, roaming.Shape)
+}
+
+func (o Outcome) countReleases(line *report.Result) {
+	for _, a := range o.attempts {
+		if a.Outcome == history.Committed {
+			line.Releases++
+		} else {
+			line.Retries++
+		}
+	}
+	for _, w := range o.roamed.LateWrites(o.attempts) {
+		line.LateWrites++
+		if w.Fenced {
+			line.Unsent++
+		}
+	}
+}

@@ -1,0 +1,34 @@
+package roaming
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"healer/postgres"
+)
+
+// rivalSQL gives the row a child, without which the later one would win.
+const rivalSQL = `begin; with n as (insert into roaming.name values (gen_random_uuid(), 'taken', '%s') returning id)
+	insert into roaming.mention select gen_random_uuid(), id from n`
+
+// PlantRivals gives one name to two owners, on two nodes at once. Only a person can choose between them.
+func (a *App) PlantRivals(ctx context.Context) error {
+	var open []*pgx.Conn
+	for _, n := range a.nodes[:2] {
+		conn, err := n.On.Connect(ctx)
+		if err != nil {
+			return err
+		}
+		defer postgres.Hangup(conn.PgConn())
+		if _, err := conn.Exec(ctx, fmt.Sprintf(rivalSQL, n.Name)); err != nil {
+			return err
+		}
+		open = append(open, conn)
+	}
+	_, first := commit(ctx, open[0])
+	_, second := commit(ctx, open[1])
+	return errors.Join(first, second)
+}
