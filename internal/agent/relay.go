@@ -88,7 +88,7 @@ func (s *scheduler) checkNoNewLoss(planned planner.World, p planner.Plan) error 
 func (s *scheduler) concludeRound(l planner.RelayedLink, flow topology.Flow, res relay.Result, out executor.Outcome) {
 	d := l.Direction()
 	if res.Done || res.Failure != nil {
-		s.table.RoundEnded(l, res.Ended, res.Failure, time.Now())
+		s.table.RoundEnded(l, res.Ended, res.Hopeless, res.Failure, time.Now())
 	}
 	fact := events.Fact{Cluster: s.cfg.Cluster, Node: l.Target, Detail: []string{l.Provider, out.Run}}
 	total := s.relayTotals[d]

@@ -185,10 +185,11 @@ func (t *Table) RelayNotes() planner.RelayNotes {
 }
 
 // RoundEnded records the result of a relay's round for one link: whether the relay is over, or why the round failed.
-func (t *Table) RoundEnded(l planner.RelayedLink, ended bool, failure *planner.Refusal, now time.Time) {
+func (t *Table) RoundEnded(l planner.RelayedLink, ended, hopeless bool, failure *planner.Refusal, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.relayRow(l.Direction())
+	r.hopeless = hopeless
 	notes := planner.RelayNotes{r.direction: r.relay}
 	notes.Ran(l, ended, failure, now)
 	r.relay = notes[r.direction]

@@ -65,6 +65,8 @@ type row struct {
 	// direction and relay are set only for relays. They have no back-off here, because the planner decides when they run.
 	direction planner.Direction
 	relay     planner.RelayNote
+	// hopeless is set if the last round has failed in a way that no other can mend.
+	hopeless bool
 }
 
 // Table holds the state of an agent's plans. It is safe for concurrent use.
@@ -130,6 +132,9 @@ func (t *Table) Inform(w *planner.World) {
 		}
 	}
 	for _, r := range t.of(relays) {
+		if r.relay.Stopped != nil && !r.hopeless {
+			continue
+		}
 		if r.refusal != nil && !r.refusal.Wait {
 			w.Stopped[r.direction.PlanID(w.Observation.Cluster)] = planner.Refusal{Reason: planner.Reason(r.refusal.Reason)}
 		}

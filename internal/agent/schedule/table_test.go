@@ -350,7 +350,7 @@ func TestRoundsPaceTheirRelay(t *testing.T) {
 	table, l := newTable(), planner.RelayedLink{Provider: "n2"}
 	l.Target = "n1"
 	for range 2 {
-		table.RoundEnded(l, false, &planner.Refusal{Reason: "x"}, start)
+		table.RoundEnded(l, false, false, &planner.Refusal{Reason: "x"}, start)
 		table.RefuseRelays(nil, start)
 		table.DecidedNodes(planner.Decision{})
 	}

@@ -100,6 +100,8 @@ type Result struct {
 	Transactions, Repaired int64
 	// Failure is why a step failed. It is also nil if the round only yielded to another plan.
 	Failure *planner.Refusal
+	// Hopeless is set if it failed because the third node lacks what the subscriber needs.
+	Hopeless bool
 }
 
 // Result picks from the outcome of the round what concerns one of its links.
@@ -121,6 +123,7 @@ func (r *Round) Result(d planner.Direction, out executor.Outcome) Result {
 		}
 		if f, is := errors.AsType[*topology.Fault](s.Err); is && f.Hint != "" {
 			res.Failure.Node, res.Failure.Remedy = f.Node, f.Hint
+			res.Hopeless = f.Code == string(planner.NoRelay)
 		}
 	}
 	return res
