@@ -158,6 +158,13 @@ func (m *cluster) prepare(ctx context.Context, o order) (*ran, error) {
 		t.Lost = t.Lost[1:] // the planner decides whether there is still something to finish
 	}
 	p, refusal, err := workflow.Plan(ctx, m.Engine, t, obs, m.policy(o))
+	if postgres.Is(err, "no_subscription") { // only the agents know its provider, until their fence names it
+		refusal = &planner.Refusal{
+			Reason: planner.ProviderUnknown, Why: err.Error(), Wait: true,
+			Remedy: "wait until the agents have fenced " + o.failed + ", or give it the dsn that the subscription has",
+		}
+		return &ran{planned: planned{p, t.Lost, refusal}, DryRun: o.dryRun, t: t, obs: obs}, nil
+	}
 	if err != nil {
 		return nil, err
 	}
