@@ -3,10 +3,12 @@ package agent
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"healer/internal/data/migration/journal"
+	"healer/internal/data/migration/tablelock"
 	"healer/internal/workflow/schemachange"
 	"healer/planner"
 	"healer/topology"
@@ -58,6 +60,22 @@ func (d *schemaSync) keepTriggers(ctx context.Context) {
 			d.log.Info("the event triggers now match the configuration file", "recording", m.Settings.Record)
 		}
 	}
+}
+
+// serveLocks locks tables on the other nodes for the migrations of any node. It does so even during a pause, because it
+// changes nothing, and acts only when a client asks.
+func (d *schemaSync) serveLocks(ctx context.Context) {
+	if !d.cfg.Schema.Triggers || d.onlyPrimaryWrites() {
+		return
+	}
+	tablelock.Service{
+		Self: d.node, Servers: d.servers, Log: d.log,
+		Observation: d.observer.view.observation,
+		Serves: func(node string) bool {
+			return d.observer.orders.policy().Mode != planner.ModeObserve && !slices.Contains(d.observer.lost(), node)
+		},
+		Maintenance: func() []string { return d.observer.orders.policy().Maintenance },
+	}.Run(ctx)
 }
 
 // subscriptionSummary returns a string that changes whenever a node's reachability, identity, release, subscriptions or

@@ -84,9 +84,10 @@ func sessionSettings() []db.Setting {
 }
 
 // acquireSQL sets up the replication origin $1 for the session and selects its progress, or NULL if the
-// lock condition is false.
+// lock condition is false. The shared lock lets the session past a migration's gates: see healer_ddl.appliers.
 const acquireSQL = `SELECT CASE WHEN %s THEN pg_catalog.concat(pg_catalog.pg_replication_origin_session_setup($1),
-	coalesce(pg_catalog.pg_replication_origin_session_progress(false), '0/0')) END, pg_catalog.pg_replication_origin_oid($1)`
+	coalesce(pg_catalog.pg_replication_origin_session_progress(false), '0/0')) END, pg_catalog.pg_replication_origin_oid($1),
+	pg_catalog.pg_try_advisory_lock_shared(pg_catalog.hashtext($1), pg_catalog.pg_backend_pid())`
 
 // acquire takes the lock and the replication origin, and reads the progress and the list of replication origins.
 func (s *Session) acquire(ctx context.Context) (err error) {

@@ -60,6 +60,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.record_statement(sql text, more jsonb DEFA
 	SELECT healer_ddl.record_event_triggers();
 	SELECT healer_ddl.emit(jsonb_set(author, '{settings}', (author -> 'settings') || healer_ddl.custom_settings(sql))
 		|| jsonb_build_object('kind', 'statement', 'sql', spelled) || jsonb_strip_nulls(more || jsonb_build_object('roles', healer_ddl.named_roles(spelled),
+			'migration', CASE WHEN healer_ddl.all_write() THEN healer_ddl.migration_name(pg_current_xact_id()::xid) END,
 			'rights', healer_ddl.rights_of(((author || more) ->> 'role')::name, spelled),
 			'owners', CASE WHEN sql ~* '^drop\s+owned\M' THEN (SELECT coalesce(jsonb_object_agg(object, owner), '{}') FROM healer_ddl.owners()) END)))
 	FROM healer_ddl.author() author, healer_ddl.with_session_user(sql) spelled
@@ -145,18 +146,27 @@ DECLARE
 	s healer_ddl.statement;
 	state jsonb;
 	nests boolean := TG_TAG IN ('CREATE EXTENSION', 'ALTER EXTENSION', 'REFRESH MATERIALIZED VIEW');
+	only_locks boolean := TG_TAG ~ '^(DROP .*|CREATE (TABLE|INDEX)|ALTER (TYPE|DOMAIN|SCHEMA))$';
 BEGIN
+	GET DIAGNOSTICS context = PG_CONTEXT;
 	IF TG_TAG IN ('CREATE FUNCTION', 'CREATE PROCEDURE', 'CREATE AGGREGATE', 'CREATE VIEW') THEN
 		PERFORM set_config('healer_ddl.oid', healer_ddl.next_oid()::text, true);
 		RETURN;
+	ELSIF only_locks AND (NOT healer_ddl.all_write() OR healer_ddl.plainly_temporary(TG_TAG, context)) THEN
+		RETURN;
 	ELSIF TG_TAG = 'CREATE TABLE AS' THEN
-		GET DIAGNOSTICS context = PG_CONTEXT;
 		IF healer_ddl.all_temporary(context) AND healer_ddl.text_around(context) COLLATE "C" ~* '\mcreate\M' AND strpos(context, E'\nSQL function') = 0 THEN
 			RETURN;
 		END IF;
 	END IF;
 	IF healer_ddl.depth() = 0 AND healer_ddl.active() THEN
 		s := healer_ddl.running_statement(TG_TAG, false);
+		IF healer_ddl.takes_locks() AND healer_ddl.may_become(current_setting('healer_ddl.role')) THEN
+			PERFORM healer_ddl.lock_for(s, strpos(context, E'\n') > 0);
+		END IF;
+		IF only_locks THEN
+			RETURN;
+		END IF;
 		PERFORM healer_ddl.descend(1);
 		IF TG_TAG = 'ALTER TABLE' THEN
 			state := healer_ddl.shape(healer_ddl.resolve(healer_ddl.name_after(s.code, '^alter table ?(?:if exists ?)?(?:only\M ?)?'), healer_ddl.author()));
@@ -405,6 +415,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.at_commit() RETURNS trigger LANGUAGE plpgs
 SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET healer_ddl.depth = 1 SET enable_seqscan = off SET enable_tidscan = on SET jit = off AS $$
 BEGIN
 	DELETE FROM healer_ddl.pending WHERE ctid = NEW.ctid;
-	PERFORM healer_ddl.share_sequence(NEW.object);
+	PERFORM healer_ddl.share_sequence(NEW.object) WHERE NEW.work = 'sequence';
+	PERFORM healer_ddl.check_lock() WHERE NEW.work = 'lock';
 	RETURN NULL;
 END $$;

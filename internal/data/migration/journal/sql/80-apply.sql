@@ -82,7 +82,9 @@ BEGIN
 			PERFORM healer_ddl.name_indexes(r) WHERE r ? 'indexes';
 			PERFORM healer_ddl.watch_backfills(oid, ARRAY(SELECT jsonb_array_elements_text(r -> 'added')))
 			FROM pg_class WHERE oid = rel AND r ? 'added' AND pg_has_role(r ->> 'role', relowner, 'USAGE');
-			PERFORM healer_ddl.mark_late(r, had) WHERE r ? 'late' OR sql ~* '^alter\s+(type|schema)\M.*\mrename\M' AND healer_ddl.all_write();
+			IF r ? 'late' OR sql ~* '^alter\s+(type|schema)\M.*\mrename\M' AND healer_ddl.all_write() THEN
+				PERFORM healer_ddl.mark_late(r, had) WHERE NOT healer_ddl.was_closed(r, had);
+			END IF;
 			RETURN true;
 		EXCEPTION
 			WHEN not_null_violation OR check_violation THEN
@@ -265,11 +267,16 @@ DECLARE
 BEGIN
 	IF NOT pg_replication_origin_session_is_setup() THEN
 		RETURN NULL;
+	ELSIF NEW.record ? 'passes' THEN
+		PERFORM healer_ddl.take_pass();
+		RETURN NULL;
 	ELSIF NEW.record ? 'after' THEN
 		PERFORM healer_ddl.keep_order(NEW.record #>> '{after,node}', (NEW.record #>> '{after,lsn}')::pg_lsn,
 			to_timestamp((NEW.record #>> '{after,at}')::float8));
 		RETURN NULL;
-	ELSIF NEW.id IN (TABLE healer_ddl.skipped) THEN
+	END IF;
+	PERFORM healer_ddl.take_gates(NEW.record ->> 'migration');
+	IF NEW.id IN (TABLE healer_ddl.skipped) THEN
 		RETURN NULL;
 	ELSIF healer_ddl.apply_enum(NEW.record) THEN
 		RETURN NULL;

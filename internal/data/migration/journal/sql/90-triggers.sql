@@ -22,17 +22,21 @@ END LOOP;
 GRANT USAGE ON SCHEMA healer_ddl TO PUBLIC;
 GRANT SELECT ON ALL TABLES IN SCHEMA healer_ddl TO PUBLIC;
 GRANT SELECT ON ALL SEQUENCES IN SCHEMA healer_ddl TO PUBLIC;
-GRANT EXECUTE ON FUNCTION healer_ddl.receiving, healer_ddl.announce_columns, healer_ddl.check_restore, healer_ddl.restore_command TO PUBLIC;
+GRANT EXECUTE ON FUNCTION healer_ddl.receiving, healer_ddl.announce_columns, healer_ddl.check_restore, healer_ddl.restore_command,
+	healer_ddl.lock_table TO PUBLIC;
 EXECUTE format('GRANT EXECUTE ON FUNCTION healer_ddl.state, healer_ddl.exempt_workers, healer_ddl.restart_workers, healer_ddl.publish, healer_ddl.subscribe,
 	healer_ddl.configure, healer_ddl.skip, healer_ddl.tidy, healer_ddl.fit_workers, healer_ddl.record_event_triggers, healer_ddl.uninstall,
 	healer_ddl.skip_oids, healer_ddl.login_state, healer_ddl.fit_login_trigger, healer_ddl.renew_permit, healer_ddl.revoke_permit, healer_ddl.end_shut_out,
-	healer_ddl.end_readers, healer_ddl.pin_triggers, healer_ddl.receive_tables, healer_ddl.misordered, healer_ddl.order_tables TO %I', agent);
+	healer_ddl.end_readers, healer_ddl.pin_triggers, healer_ddl.receive_tables, healer_ddl.misordered, healer_ddl.order_tables,
+	healer_ddl.await_migrations, healer_ddl.answer_migration, healer_ddl.note_contention, healer_ddl.send_passes, healer_ddl.steer_gates,
+	healer_ddl.keep_gates, healer_ddl.close_gate TO %I', agent);
 
 -- Triggers fire in the order of their names. These come before the application's, whose own commands may build on the recorded one.
 -- They fire ALWAYS, because migrations set session_replication_role to get past foreign keys.
 FOR name, event IN VALUES
 	('start', $$ddl_command_start WHEN TAG IN ('ALTER TABLE', 'CREATE TABLE AS', 'SELECT INTO', 'CREATE EXTENSION', 'ALTER EXTENSION', 'REFRESH MATERIALIZED VIEW',
-		'CREATE FUNCTION', 'CREATE PROCEDURE', 'CREATE AGGREGATE', 'CREATE VIEW')$$),
+		'CREATE FUNCTION', 'CREATE PROCEDURE', 'CREATE AGGREGATE', 'CREATE VIEW', 'CREATE TABLE', 'CREATE INDEX',
+		'ALTER TYPE', 'ALTER DOMAIN', 'ALTER SCHEMA', 'DROP TABLE', 'DROP TYPE', 'DROP DOMAIN', 'DROP SCHEMA')$$),
 	('drop', 'sql_drop'), ('end', 'ddl_command_end')
 LOOP
 	EXECUTE format('CREATE EVENT TRIGGER _healer_ddl_%1$s_1 ON %2$s EXECUTE FUNCTION healer_ddl.note_author(); ALTER EVENT TRIGGER _healer_ddl_%1$s_1 ENABLE ALWAYS;

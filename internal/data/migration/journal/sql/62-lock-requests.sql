@@ -1,0 +1,200 @@
+-- A migration asks an agent to lock tables on the other nodes. Neither sees the other's rows before the commit, so the
+-- request is a set of advisory locks, and the answer is the application_name of the agent's session:
+--   (this sequence, xid) says that a transaction has requests, and (healer_ddl.recent, number) names its attempt;
+--   (table, request) asks for a table. It counts only beside a real lock, which not every role can take. 1 is added to
+--   the request's number if readers may go on, and 2 if it is a precaution.
+CREATE UNLOGGED SEQUENCE IF NOT EXISTS healer_ddl.requests INCREMENT 4 MINVALUE 2000000000 MAXVALUE 2100000000 CYCLE;
+-- When agents were last woken, in seconds.
+CREATE UNLOGGED SEQUENCE IF NOT EXISTS healer_ddl.woken MINVALUE 0;
+
+-- What a transaction remembers of its requests. A rollback to a savepoint undoes it together with their locks.
+CREATE OR REPLACE FUNCTION healer_ddl.note(name text, value text) RETURNS text LANGUAGE sql AS $$
+	SELECT set_config('healer_ddl.lock_' || name, value, true)
+$$;
+
+CREATE OR REPLACE FUNCTION healer_ddl.noted(name text) RETURNS text LANGUAGE sql AS $$
+	SELECT nullif(current_setting('healer_ddl.lock_' || name, true), '')
+$$;
+
+CREATE OR REPLACE FUNCTION healer_ddl.takes_locks() RETURNS boolean LANGUAGE sql STABLE AS $$
+	SELECT healer_ddl.all_write() AND healer_ddl.active() AND NOT healer_ddl.withheld()
+		AND coalesce(nullif(current_setting('healer.record_ddl', true), ''), 'on')::boolean
+$$;
+
+-- How the other nodes call a transaction of this one. It fits into an application_name.
+CREATE OR REPLACE FUNCTION healer_ddl.migration_name(id xid) RETURNS text LANGUAGE sql STABLE AS $$
+	SELECT format('%s on %s', id, left(healer_ddl.node_name(), 28))
+$$;
+
+-- Of two migrations that would wait for each other, that of the first node in name order goes on.
+CREATE OR REPLACE FUNCTION healer_ddl.outranks_this_node(migration text) RETURNS boolean LANGUAGE sql STABLE AS $$
+	SELECT split_part(migration, ' ', 3) COLLATE "C" < healer_ddl.node_name()
+$$;
+
+-- Wakes the agents, and reports whether any may answer. NOTIFY would wait for the commit, so each agent keeps an idle
+-- session that is there to be terminated.
+CREATE OR REPLACE FUNCTION healer_ddl.wake_agents() RETURNS boolean LANGUAGE sql AS $$
+	SELECT setval('healer_ddl.woken', extract(epoch FROM clock_timestamp())::bigint), pg_terminate_backend(pid)
+	FROM healer_ddl.agent_sessions('healer: awaiting migrations');
+	SELECT abs(extract(epoch FROM clock_timestamp()) - last_value) < 5 FROM healer_ddl.woken
+$$;
+
+-- The agent's answer to this transaction: the number of a request, a word, and what that is about.
+CREATE OR REPLACE FUNCTION healer_ddl.agent_answer(OUT agent text, OUT words text[]) LANGUAGE sql AS $$
+	SELECT pg_stat_clear_snapshot();
+	SELECT min(pid)::text, string_to_array(min(rest), ' ')
+	FROM healer_ddl.agent_sessions(format('healer: lock %s ', pg_current_xact_id()::xid))
+$$;
+
+CREATE OR REPLACE FUNCTION healer_ddl.explain_answer(words text[]) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+	SELECT format(CASE words[2]
+		WHEN 'link' THEN 'The changes of %s do not arrive on %s.'
+		WHEN 'busy' THEN 'The changes of %s are still being applied on %s.'
+		WHEN 'used' THEN 'On %s, a transaction that uses the table is still open (process %s; 0 is a prepared one).'
+		WHEN 'slow' THEN 'The lock is not yet granted on %s.'
+		WHEN 'down' THEN 'Node %s takes no connection, and is neither fenced nor in maintenance.'
+		WHEN 'gap' THEN 'The recovery of %s has not finished.'
+		WHEN 'rival' THEN 'A migration on %s has the lock.'
+		WHEN 'lost' THEN 'It has ended on %s.'
+		WHEN 'old' THEN 'Node %s has the triggers of an earlier release; run the SQL of healer grants there.'
+		WHEN 'part' THEN 'Each table and partition takes a connection, and the other nodes cannot spare enough.'
+		ELSE 'No Healer agent answers.' END, words[3], words[4])
+$$;
+
+-- Fails unless the agent still holds what it has granted.
+CREATE OR REPLACE FUNCTION healer_ddl.check_lock() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+	answer record := healer_ddl.agent_answer();
+BEGIN
+	IF answer.words[2] = 'lost' OR healer_ddl.noted('agent') <> coalesce(answer.agent, '') THEN
+		RAISE serialization_failure USING MESSAGE = 'healer: the migration has lost its lock on the other nodes',
+			DETAIL = healer_ddl.explain_answer(answer.words), HINT = 'Run the migration again.';
+	END IF;
+END $$;
+
+-- Whether this session blocks rows that it waits for, or a migration that goes first.
+CREATE OR REPLACE FUNCTION healer_ddl.in_the_way() RETURNS boolean LANGUAGE sql AS $$
+	SELECT pg_stat_clear_snapshot();
+	SELECT pg_backend_pid() IN (SELECT pid FROM healer_ddl.blockers(ARRAY(SELECT pid FROM healer_ddl.appliers()
+		UNION SELECT pid FROM healer_ddl.gates() WHERE healer_ddl.outranks_this_node(migration))))
+$$;
+
+-- Makes a request, and returns the last answer. Unless that is "held" or "part", the request is withdrawn. The word is
+-- "yield" if the session is in_the_way(). If patient is set, the time in which a node catches up does not count.
+CREATE OR REPLACE FUNCTION healer_ddl.request_lock(needs jsonb, deadline timestamptz, patient boolean) RETURNS text[]
+LANGUAGE plpgsql SET client_min_messages = error AS $$
+DECLARE
+	request integer := nextval('healer_ddl.requests');
+	began timestamptz := clock_timestamp();
+	looked timestamptz := began;
+	woken timestamptz := '-infinity';
+	answer record;
+	words text[];
+BEGIN
+	EXECUTE (SELECT format('LOCK %s IN SHARE UPDATE EXCLUSIVE MODE', string_agg('ONLY ' || id::oid::regclass, ', '))
+		FROM jsonb_object_keys(needs) id);
+	deadline := deadline + (clock_timestamp() - began);
+	PERFORM pg_advisory_xact_lock_shared(key::oid::integer,
+		request + CASE value WHEN 'share' THEN 1 WHEN 'precaution' THEN 2 ELSE 0 END) FROM jsonb_each_text(needs);
+	PERFORM pg_advisory_xact_lock_shared(0, request); -- now it is complete
+	LOOP
+		answer := healer_ddl.agent_answer();
+		words := CASE WHEN answer.words[1] = request::text THEN answer.words END;
+		IF words[2] IN ('held', 'part') THEN
+			PERFORM healer_ddl.note('agent', coalesce(healer_ddl.noted('agent'), answer.agent));
+			RETURN words;
+		ELSIF answer.agent IS NULL AND clock_timestamp() > woken + '1 s' THEN
+			woken := clock_timestamp();
+			words := CASE WHEN NOT healer_ddl.wake_agents() THEN '{0,none}'::text[] END;
+		ELSIF words IS NOT NULL AND healer_ddl.in_the_way() THEN
+			words := '{0,yield}';
+		ELSIF words[2] = 'busy' AND patient THEN
+			deadline := least(deadline + (clock_timestamp() - looked), began + '1 hour');
+		END IF;
+		looked := clock_timestamp();
+		EXIT WHEN words[2] IN ('none', 'yield', 'idle', 'old', 'lost') OR looked > deadline;
+		PERFORM pg_sleep(least(extract(epoch FROM looked - began) / 50 + 0.005, 0.05));
+	END LOOP;
+	RAISE SQLSTATE 'HL000';
+EXCEPTION WHEN SQLSTATE 'HL000' THEN
+	RETURN words;
+END $$;
+
+-- Repeats a request for as long as it helps to step back, and returns the last answer.
+CREATE OR REPLACE FUNCTION healer_ddl.await_lock(needs jsonb, optional boolean) RETURNS text[] LANGUAGE plpgsql AS $$
+DECLARE
+	timeout interval := CASE WHEN optional THEN '0' ELSE nullif(current_setting('lock_timeout')::interval, '0') END;
+	deadline timestamptz := clock_timestamp() + greatest(coalesce(timeout, '30 s'), '2 s');
+	rival text;
+	words text[];
+BEGIN
+	PERFORM pg_advisory_xact_lock_shared('healer_ddl.recent'::regclass::oid::integer, healer_ddl.noted('attempt')::integer),
+		pg_advisory_xact_lock_shared('healer_ddl.requests'::regclass::oid::integer, pg_current_xact_id()::xid::text::oid::integer);
+	LOOP
+		PERFORM pg_stat_clear_snapshot();
+		SELECT migration INTO rival FROM healer_ddl.gates() WHERE needs ? rel::text;
+		IF NOT FOUND THEN
+			words := healer_ddl.request_lock(needs, deadline, timeout IS NULL);
+			EXIT WHEN words[2] IS DISTINCT FROM 'yield';
+			PERFORM pg_sleep(0.3);
+			EXIT WHEN healer_ddl.in_the_way();
+		ELSE
+			words := ARRAY['0', 'rival', split_part(rival, ' ', 3)];
+			EXIT WHEN healer_ddl.outranks_this_node(rival) AND healer_ddl.noted('agent') IS NOT NULL;
+			PERFORM pg_sleep(0.05);
+		END IF;
+		EXIT WHEN clock_timestamp() > deadline;
+	END LOOP;
+	RETURN words;
+END $$;
+
+-- Locks tables on all other nodes until these have applied this transaction. needs is by needs_of(), for each OID.
+CREATE OR REPLACE FUNCTION healer_ddl.lock_tables(needs jsonb, optional boolean) RETURNS void LANGUAGE plpgsql STRICT AS $$
+DECLARE
+	had text[] := healer_ddl.noted('tables');
+	tried text[] := CASE WHEN optional THEN healer_ddl.noted('tried') END;
+	rel regclass;
+	names text;
+	words text[];
+BEGIN
+	needs := needs - (had || tried || '{}');
+	SELECT string_agg(id::oid::regclass::text, ', ') INTO names FROM jsonb_object_keys(needs) id;
+	IF names IS NOT NULL AND healer_ddl.noted('waived') IS NULL THEN
+		-- Rows that arrived after the transaction has copied the table would be lost, so they have to make it fail.
+		FOR rel IN SELECT relation FROM healer_ddl.locks() WHERE pid = pg_backend_pid() AND needs ->> relation::text = 'discard' LOOP
+			EXECUTE format('LOCK %s IN SHARE MODE', rel);
+		END LOOP;
+		words := healer_ddl.await_lock(needs, optional);
+		IF words[2] IN ('held', 'part') THEN
+			PERFORM healer_ddl.note('tables', (had || ARRAY(SELECT jsonb_object_keys(needs)))::text);
+			PERFORM healer_ddl.emit(jsonb_build_object('kind', 'columns', 'migration', healer_ddl.migration_name(pg_current_xact_id()::xid)));
+		ELSIF optional THEN
+			PERFORM healer_ddl.note('tried', (tried || ARRAY(SELECT jsonb_object_keys(needs)))::text);
+			RETURN;
+		END IF;
+		PERFORM healer_ddl.report_lock(left(names, 500), words) WHERE words[2] IS DISTINCT FROM 'held';
+	END IF;
+	-- Deferred triggers may be set to fire at once, so each statement asks for its own check.
+	INSERT INTO healer_ddl.pending SELECT 'lock', 0 WHERE NOT optional AND healer_ddl.noted('agent') IS NOT NULL;
+END $$;
+
+-- Tells the client why it lacks a lock. That is an error unless it is of no use to try again.
+CREATE OR REPLACE FUNCTION healer_ddl.report_lock(names text, words text[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+	failure text := format('healer: could not lock %s on all nodes', names);
+BEGIN
+	PERFORM healer_ddl.check_lock();
+	IF words[2] IN ('none', 'old', 'part') THEN
+		PERFORM healer_ddl.note('waived', 'on') WHERE words[2] <> 'part';
+		RAISE WARNING '%, so rows that they write meanwhile may have to be checked', failure
+			USING DETAIL = healer_ddl.explain_answer(words);
+	ELSIF words[2] = 'yield' THEN
+		RAISE deadlock_detected USING MESSAGE = failure,
+			DETAIL = 'Changes of another node wait for this transaction, which has already used their table.',
+			HINT = 'Run the migration again: it then takes the lock at its first DDL. '
+				'If it uses the table before that, begin it with SELECT healer_ddl.lock_table(''name'').';
+	ELSE
+		RAISE lock_not_available USING MESSAGE = failure, DETAIL = healer_ddl.explain_answer(words),
+			HINT = 'Run the migration again when that has passed; see healer status.';
+	END IF;
+END $$;

@@ -1,0 +1,175 @@
+package tablelock_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"healer/internal/data/migration/journal/journaltest"
+	"healer/internal/lab/localpg/pgtest"
+)
+
+func TestMigrationsBesideWritersLeaveNoLateRow(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	l.Mesh.Link("n2", "n1").Delay(20 * time.Millisecond)
+	l.Mesh.Link("n3", "n2").Delay(30 * time.Millisecond)
+	l.Mesh.Link("n1", "n3").Delay(60 * time.Millisecond) // so n2's new rows get there before the migration
+	stop := l.sell("item", "other")
+	l.client("n1").must(toCents, `ALTER TABLE item RENAME price TO cents; ALTER TABLE other DROP price`)
+	l.client("n2").must(`ALTER TABLE item ADD price int; UPDATE item SET price = cents + 1;
+		ALTER TABLE item ALTER price SET NOT NULL, DROP cents`)
+	stop()
+	l.becomes(prices, "501")
+}
+
+func TestWritersWaitAsOnOneServer(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	early := l.client("n2").must("BEGIN", "INSERT INTO item VALUES (4, 7)")
+	m := l.client("n1")
+	m.fails("55P03) On n2, a transaction that uses the table is still open", "SET lock_timeout = '3s'", toCents)
+	done := m.start("RESET lock_timeout", "BEGIN", toCents)
+	early.must("COMMIT")
+	l.Must(<-done)
+
+	l.client("n2").fails("lock timeout", "SET lock_timeout = '50ms'", "UPDATE item SET sold = 1")
+	late := l.client("n3").start("UPDATE item SET price = price + 1 WHERE id = 1")
+	l.becomes(waiters, "1", "n3")
+	l.client("n2").must("UPDATE other SET sold = 1")
+	l.becomes("SELECT min(sold) FROM other", "1")
+	m.must("COMMIT")
+	l.Must(<-late)
+	l.becomes(prices, "500 501 700")
+
+	l.Log("readers go on beside an index build, and a rollback to a savepoint unlocks")
+	m.must("BEGIN", "SAVEPOINT s", "SELECT healer_ddl.lock_table('item')", "ROLLBACK TO s", "CREATE UNIQUE INDEX ON other (id)")
+	l.client("n2").must("UPDATE item SET sold = 2", "TABLE other")
+	late = l.client("n3").start("DELETE FROM other")
+	l.becomes(waiters, "1", "n3")
+	m.must("ROLLBACK")
+	l.Must(<-late)
+	l.becomes(leftOver, "0")
+}
+
+func TestStoppedLinkFailsTheMigrationUnlessItsNodeIsFenced(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	l.Mesh.Link("n3", "n2").Cut()
+	m := l.client("n1").must("SET lock_timeout = '3s'")
+	m.fails("55P03) The changes of n3 do not arrive on n2", toCents)
+	m.must("BEGIN", "ALTER TABLE item ADD note text", "CREATE INDEX ON item (note)",
+		"CREATE TABLE new (id int)", "ALTER TABLE new ADD PRIMARY KEY (id)", "COMMIT")
+	l.becomes(prices, "5")
+	l.Exec("n1", "SELECT pg_replication_origin_create('healer:fence:app:1:n3:1:1')")
+	m.must("RESET lock_timeout", toCents)
+	l.becomes(prices, "500")
+}
+
+func TestTransactionThatKeepsRowsOutSucceedsWhenItIsRepeated(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	m := l.client("n1")
+	for i, first := range []string{"CREATE INDEX ON item (sold)", "CREATE TABLE moved AS SELECT id, price FROM item"} {
+		last := []string{toCents, "ALTER TABLE item DROP price"}[i]
+		l.CaughtUp()
+		writer := l.client("n2").must("BEGIN", fmt.Sprintf("INSERT INTO item VALUES (%d, 7)", 4+i))
+		done := m.start("BEGIN", first, last)
+		l.becomes("SELECT count(*) FROM pg_stat_activity WHERE application_name ~ 'used n2'", "1", "n1")
+		writer.must("COMMIT")
+		if err := <-done; !strings.Contains(fmt.Sprint(err), "40P01") {
+			t.Fatalf("%s has ended with %v", last, err)
+		}
+		l.becomes(leftOver, "0")
+		m.must("BEGIN", first)
+		l.client("n2").fails("lock timeout", "SET lock_timeout = '50ms'", "DELETE FROM item")
+		m.must(last, "COMMIT")
+	}
+	l.CaughtUp()
+	l.becomes("SELECT string_agg(price::text, ' ' ORDER BY id) FROM moved", "500 500 500 700 7")
+}
+
+func TestBusyTableIsLockedAtTheFirstStatementOfATransaction(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	stop := l.sell("item")
+	l.becomes("SELECT n_tup_upd > 0 FROM pg_stat_user_tables WHERE relname = 'item'", "t")
+	l.client("n1").must("BEGIN", "ALTER TABLE item ADD cents int", "UPDATE item SET cents = price * 100",
+		"ALTER TABLE item ALTER cents SET NOT NULL", "COMMIT")
+	stop()
+	l.becomes("SELECT sum(cents) FROM item", "1500")
+}
+
+func TestTwoMigrationsDoNotHangEachOther(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	stop := l.sell("item")
+	a, b := l.client("n2"), l.client("n3")
+	first, second := a.start(toCents), b.start(toCents)
+	l.Must(<-first, <-second)
+	stop()
+	l.becomes(prices, "50000")
+
+	a.must("BEGIN", "ALTER TABLE item DROP sold")
+	b.must("BEGIN", "ALTER TABLE other DROP price")
+	first = a.start("ALTER TABLE other DROP sold", "COMMIT")
+	b.fails("A migration on n2 has the lock", toCents)
+	l.Must(<-first)
+	l.CaughtUp()
+	journaltest.Alike(l.Lab, "n1")
+}
+
+func TestClientThatDeadlocksWithTheMigrationIsCancelled(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	m := l.client("n1").must("BEGIN", toCents)
+	writer := l.client("n2").start("BEGIN", "UPDATE other SET sold = 1", "UPDATE item SET sold = 1")
+	l.becomes(waiters, "1", "n2")
+	m.must("ALTER TABLE other DROP price", "COMMIT")
+	if err := <-writer; !strings.Contains(fmt.Sprint(err), "57014") {
+		t.Errorf("the client has got %v", err)
+	}
+	l.becomes(prices, "500")
+}
+
+func TestNoLockOutlivesItsAgentOrItsOrigin(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	l.client("n3").must("BEGIN", toCents)
+	m := l.client("n1").must("BEGIN", "ALTER TABLE other DROP sold")
+	l.Must(l.Mesh.Kill(l.Context(), "n3"))
+	l.client("n2").must("UPDATE item SET sold = 1")
+	l.stop()
+	l.client("n2").must("UPDATE other SET sold = 1")
+	m.fails("40001", "COMMIT")
+	l.becomes(leftOver, "0", "n1", "n2")
+
+	m.must(toCents)
+	if said := m.warnings.String(); !strings.Contains(said, "No Healer agent answers") {
+		t.Errorf("without an agent the client is told %q", said)
+	}
+}
+
+// A parallel apply worker gets the first statements of a large transaction before its last requests.
+func TestLargeMigrationOfPartitions(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	m := l.client("n1").must(`CREATE TABLE split (LIKE item INCLUDING ALL) PARTITION BY LIST (id);
+		CREATE TABLE part PARTITION OF split DEFAULT; INSERT INTO split TABLE item`)
+	l.CaughtUp()
+	stop := l.sell("part")
+	m.must("BEGIN", "ALTER TABLE item ADD note text", "INSERT INTO item SELECT i, 5 FROM generate_series(4, 5000) i",
+		toCents, "UPDATE item SET note = ''", "ALTER TABLE split ALTER price TYPE bigint USING -price", "COMMIT")
+	stop()
+	l.becomes(prices, "500")
+	l.becomes("SELECT sum(price) FROM split", "-15")
+}

@@ -1,0 +1,205 @@
+package tablelock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"healer/internal/concurrent/parallel"
+	"healer/postgres"
+)
+
+const (
+	// arriveWithin is how long a node stays closed for a committed migration while its link stands still.
+	arriveWithin = 30 * time.Second
+	// leaveWithin is a little more than the time for which a gatekeeper outlasts the agent's session.
+	leaveWithin = 6 * time.Second
+)
+
+// errEnded says that the transaction has ended or has no requests, or that another agent serves it.
+var errEnded = errors.New("the migration has ended")
+
+// migration serves the requests of one transaction.
+type migration struct {
+	Service
+	xid string
+	// earlier counts the writes to the origin's tables of some seconds ago; nil if they are unknown.
+	earlier *writes
+
+	origin *node
+	// nodes has the origin, and the other nodes to which there is a session.
+	nodes map[string]*node
+	calls sync.WaitGroup
+	// room is the number of gates that each node can still take.
+	room int
+	// lost has the nodes on which a sealed gate has opened.
+	lost []string
+
+	// asked is the result of healer_ddl.answer_migration.
+	asked struct {
+		Name, Status string
+		Attempt      int64
+		Tables       []table
+	}
+	// request is the latest one, with its answer, in the words of healer_ddl.explain_answer.
+	request  int64
+	answer   string
+	answered time.Time
+}
+
+func (m *migration) run(ctx context.Context, origin string) error {
+	s, err := connect(ctx, m.Servers[origin])
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer m.leave(cancel)
+	m.origin = &node{session: s, name: origin}
+	m.nodes[origin] = m.origin
+	m.room = mostGates
+	for err == nil {
+		err = m.serve(ctx)
+	}
+	if !errors.Is(err, errEnded) {
+		return err
+	}
+	m.drop(m.origin)
+	if m.asked.Status == "committed" {
+		m.awaitApplied(ctx)
+	}
+	m.open(func(*gate) bool { return true })
+	return m.steer(ctx)
+}
+
+// leave ends the sessions, upon which the gatekeepers open the gates that are left.
+func (m *migration) leave(cancel func()) {
+	for _, n := range m.nodes {
+		n.close()
+	}
+	timer := time.AfterFunc(leaveWithin, cancel)
+	m.calls.Wait()
+	timer.Stop()
+	cancel()
+}
+
+// serve answers the transaction's next request, if there is one.
+func (m *migration) serve(ctx context.Context) error {
+	if err := m.look(ctx); err != nil {
+		return err
+	}
+	all := m.asked.Tables
+	next := slices.IndexFunc(all, func(t table) bool { return t.Request > m.request })
+	if next < 0 {
+		return nil
+	}
+	m.request = all[next].Request
+	requested := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.Request != m.request })
+	err := m.grant(ctx, requested)
+	if !errors.Is(err, errWithdrawn) {
+		return err
+	}
+	if requested[0].Optional {
+		return nil
+	}
+	return m.origin.ask(ctx, nil, "SELECT healer_ddl.note_contention($1, $2)", m.asked.Attempt, array(idsOf(all)))
+}
+
+func (m *migration) say(answer string) {
+	if answer != m.answer {
+		m.answer = answer
+		m.answered = time.Now()
+	}
+}
+
+// look gives the answer, and reads the requests and all nodes. The longer nothing changes, the longer it pauses first.
+func (m *migration) look(ctx context.Context) error {
+	if !m.answered.IsZero() {
+		if err := postgres.Pause(ctx, min(time.Since(m.answered)/10, 100*time.Millisecond)); err != nil {
+			return err
+		}
+	}
+	if m.answer == "" {
+		m.say("slow " + m.origin.name)
+	}
+	answer := m.answer
+	if i := slices.IndexFunc(m.lost, func(name string) bool { return !m.absent(name) }); i >= 0 {
+		answer = "lost " + m.lost[i]
+	}
+	m.asked.Tables = nil
+	err := m.origin.ask(ctx, &m.asked, "SELECT healer_ddl.answer_migration($1, $2)", m.xid, fmt.Sprint(m.request, " ", answer))
+	if err != nil {
+		return err
+	}
+	if m.asked.Status != "in progress" {
+		return errEnded
+	}
+	m.open(func(g *gate) bool { return !m.wants(g.Request) })
+	return m.steer(ctx)
+}
+
+func (m *migration) wants(request int64) bool {
+	return slices.ContainsFunc(m.asked.Tables, func(t table) bool { return t.Request == request })
+}
+
+// open has the next call of steer open some gates.
+func (m *migration) open(which func(*gate) bool) {
+	for _, n := range m.nodes {
+		for _, g := range n.gates {
+			g.unwanted = g.unwanted || which(g)
+		}
+	}
+}
+
+// steer steers all nodes, and drops those that fail. Only the origin's failure is an error.
+func (m *migration) steer(ctx context.Context) error {
+	nodes := slices.Collect(maps.Values(m.nodes))
+	for i, err := range parallel.Errors(nodes, func(_ int, n *node) error { return n.steer(ctx, m.asked.Name) }) {
+		n := nodes[i]
+		const undefinedFunction = "42883"
+		switch {
+		case n == m.origin && err != nil:
+			return err
+		case postgres.Is(err, undefinedFunction):
+			n.state.Outdated = true
+		case err != nil:
+			m.Log.Debug("a migration cannot keep its session", "node", n.name, "error", err)
+			m.drop(n)
+		}
+		lost := slices.ContainsFunc(n.gates, func(g *gate) bool {
+			held := g.sealed && !g.unwanted
+			return held && (err != nil || g.opened())
+		})
+		if lost && !slices.Contains(m.lost, n.name) {
+			m.lost = append(m.lost, n.name)
+		}
+	}
+	return nil
+}
+
+func (m *migration) drop(n *node) {
+	n.close()
+	delete(m.nodes, n.name)
+}
+
+// awaitApplied keeps each node closed until it has applied the migration. If the origin is lost, a recovery brings that.
+func (m *migration) awaitApplied(ctx context.Context) {
+	committed := time.Now()
+	moved := committed
+	for len(m.nodes) > 0 && time.Since(moved) < arriveWithin {
+		if postgres.Pause(ctx, min(time.Since(committed)/10+10*time.Millisecond, time.Second)) != nil {
+			return
+		}
+		_ = m.steer(ctx) // the origin is not among the nodes
+		for _, n := range m.nodes {
+			if !slices.ContainsFunc(n.gates, func(g *gate) bool { return !g.ended.Load() }) {
+				m.drop(n)
+			} else if slices.Contains(n.state.Working, m.link(m.origin.name, n.name)) {
+				moved = time.Now()
+			}
+		}
+	}
+}

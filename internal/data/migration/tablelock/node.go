@@ -1,0 +1,121 @@
+package tablelock
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"healer/postgres"
+	"healer/postgres/mark"
+	"healer/topology"
+)
+
+// node is what a migration has on one server.
+type node struct {
+	session
+	name  string
+	state nodeState
+	// keeper is the gatekeeper, which starts with the first gate.
+	keeper *call
+	gates  []*gate
+}
+
+// nodeState is the result of healer_ddl.steer_gates.
+type nodeState struct {
+	Outdated bool
+	// Free counts the unused connections.
+	Free   int
+	Fences []string
+	// Progress is by replication origin, and Working has those under which a transaction is being applied.
+	Progress map[string]topology.LSN
+	Working  []string
+	// Gates is by process ID.
+	Gates map[uint32]struct {
+		Closed bool
+		// Users are the clients that had the table before.
+		Users []int
+	}
+}
+
+// call is a statement that runs in a session of its own, for as long as a gate is needed.
+type call struct {
+	pid   atomic.Uint32
+	ended atomic.Bool
+	// found and err are the result, once it has ended.
+	found bool
+	err   error
+}
+
+// outlastSQL keeps a statement running if the agent dies. The gatekeeper decides for how long.
+const outlastSQL = ` FROM set_config('client_connection_check_interval', '0', false)`
+
+func start(ctx context.Context, running *sync.WaitGroup, server *postgres.Server, sql string, args ...any) *call {
+	c := &call{}
+	running.Go(func() {
+		defer c.ended.Store(true)
+		s, err := connect(ctx, server)
+		if err != nil {
+			c.err = err
+			return
+		}
+		defer s.close()
+		c.pid.Store(s.conn.PID())
+		c.err = s.query(ctx, &c.found, sql+outlastSQL, args...)
+	})
+	return c
+}
+
+// gate closes one table on one node.
+type gate struct {
+	table
+	*call
+	// sealed is set once the rows in flight have arrived, and unwanted if the gate has to open.
+	sealed, unwanted bool
+}
+
+// needless reports whether the node does not replicate the table.
+func (g *gate) needless() bool { return g.ended.Load() && g.err == nil && !g.found }
+
+// opened reports whether the gate has opened by itself.
+func (g *gate) opened() bool { return g.ended.Load() && !g.needless() }
+
+// steerSQL has the server end the session if the agent hangs, and with it the gates.
+const steerSQL = `SELECT healer_ddl.steer_gates($1, $2, $3) FROM set_config('idle_session_timeout', '10s', false)`
+
+// steer tells the server which gates are unwanted and which are sealed, and reads its state.
+func (n *node) steer(ctx context.Context, migration string) error {
+	n.gates = slices.DeleteFunc(n.gates, func(g *gate) bool { return g.unwanted && g.ended.Load() })
+	var unwanted, sealed []uint32
+	for _, g := range n.gates {
+		if g.unwanted {
+			unwanted = append(unwanted, g.pid.Load())
+		} else if g.sealed {
+			sealed = append(sealed, g.pid.Load())
+		}
+	}
+	n.state = nodeState{}
+	return n.ask(ctx, &n.state, steerSQL, migration, array(unwanted), array(sealed))
+}
+
+// obstacle says why clients may still be writing a table that has a gate; "" if none can.
+func (n *node) obstacle() string {
+	for _, g := range n.gates {
+		switch state := n.state.Gates[g.pid.Load()]; {
+		case g.unwanted, g.needless():
+		case len(state.Users) > 0 && !g.sealed:
+			return fmt.Sprint("used ", n.name, " ", state.Users[0])
+		case !state.Closed:
+			return "slow " + n.name
+		}
+	}
+	return ""
+}
+
+func (n *node) fences(peer string) bool {
+	return slices.ContainsFunc(n.state.Fences, func(name string) bool {
+		m, ok := mark.ParseFence(n.server.Database(), name)
+		return ok && m.Fence.Origin == peer
+	})
+}

@@ -1,0 +1,138 @@
+// Package tablelock locks a table on all nodes for a migration that runs on one of them, its origin.
+//
+// The migration's event trigger makes a request and waits. An agent closes a gate in front of the table on each other
+// node, lets the rows in flight arrive, and answers. Each gate opens when its node has applied the migration. Requests
+// and gates are sessions and their locks, so nothing is left behind if anybody dies. The files 61 to 64 of the
+// journal's SQL have the servers' part.
+package tablelock
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/postgres"
+	"healer/topology"
+)
+
+const (
+	// headStart lets the origin's own agent come first, which is nearest.
+	headStart = 500 * time.Millisecond
+	// countEvery is how often an agent counts the writes to its own node's tables.
+	countEvery = 10 * time.Second
+)
+
+// Service serves the migrations of all nodes.
+type Service struct {
+	// Self is the agent's own node.
+	Self    string
+	Servers map[string]*postgres.Server
+	// Observation returns the last one.
+	Observation func() topology.Observation
+	// Serves reports whether the agent should keep a session on a node.
+	Serves func(node string) bool
+	// Maintenance returns the nodes that are not waited for while they are down.
+	Maintenance func() []string
+	Log         *slog.Logger
+}
+
+// Run serves requests until ctx ends, and then opens its gates.
+func (s Service) Run(ctx context.Context) {
+	var all sync.WaitGroup
+	for name := range s.Servers {
+		l := &listener{Service: s, origin: name}
+		all.Go(func() { l.run(ctx) })
+	}
+	all.Wait()
+}
+
+// listener waits for the migrations of one node.
+type listener struct {
+	Service
+	origin string
+	// serving has the IDs of the transactions that are being served.
+	serving    sync.Map
+	migrations sync.WaitGroup
+	// earlier and latest are the last two counts of the writes to each table.
+	earlier, latest atomic.Pointer[writes]
+	counted         time.Time
+}
+
+func (l *listener) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		const terminated = "57P01"
+		if !l.Serves(l.origin) || !postgres.Is(l.listen(ctx), terminated) {
+			_ = postgres.Pause(ctx, time.Second/2) // the loop checks ctx
+		}
+	}
+	l.migrations.Wait()
+}
+
+// listenSQL selects whether a superuser has installed the functions. The session is named first, and in any case, so
+// that no migration finds nobody to wake.
+const listenSQL = `SELECT to_jsonb(EXISTS (SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+		JOIN pg_roles r ON r.oid = nspowner WHERE (nspname, proname) = ('healer_ddl', 'await_migrations') AND rolsuper
+			AND has_function_privilege(p.oid, 'EXECUTE')))
+	FROM set_config('application_name', 'healer: awaiting migrations', false)`
+
+// listen serves the requests that are there, and keeps its session until the next request terminates it.
+func (l *listener) listen(ctx context.Context) error {
+	s, err := connect(ctx, l.Servers[l.origin])
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	var installed bool
+	var xids []string
+	err = s.ask(ctx, &installed, listenSQL)
+	if installed {
+		err = s.ask(ctx, &xids, "SELECT healer_ddl.await_migrations()")
+	}
+	for _, xid := range xids {
+		l.migrations.Go(func() { l.serve(ctx, xid) })
+	}
+	for err == nil && l.Serves(l.origin) {
+		if err := l.countWrites(ctx, s); err != nil {
+			return err
+		}
+		moment, cancel := context.WithTimeout(ctx, time.Second)
+		err = s.conn.WaitForNotification(moment)
+		cancel()
+		if pgconn.Timeout(err) {
+			err = ctx.Err()
+		}
+	}
+	return postgres.Wrap(l.origin, err)
+}
+
+func (l *listener) countWrites(ctx context.Context, s session) error {
+	if l.origin != l.Self || time.Since(l.counted) < countEvery {
+		return nil
+	}
+	var now writes
+	if err := s.ask(ctx, &now, writesSQL); err != nil {
+		return err
+	}
+	l.earlier.Store(l.latest.Swap(&now))
+	l.earlier.CompareAndSwap(nil, &now)
+	l.counted = time.Now()
+	return nil
+}
+
+func (l *listener) serve(ctx context.Context, xid string) {
+	if _, begun := l.serving.LoadOrStore(xid, true); begun {
+		return
+	}
+	defer l.serving.Delete(xid)
+	if l.origin != l.Self && postgres.Pause(ctx, headStart) != nil {
+		return
+	}
+	m := &migration{Service: l.Service, xid: xid, earlier: l.earlier.Load(), nodes: map[string]*node{}}
+	if err := m.run(ctx, l.origin); err != nil && ctx.Err() == nil {
+		l.Log.Warn("cannot hold a migration's lock on the other nodes", "node", l.origin, "xid", xid, "error", err)
+	}
+}
