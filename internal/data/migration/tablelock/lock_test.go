@@ -20,6 +20,7 @@ func TestMigrationsBesideWritersLeaveNoLateRow(t *testing.T) {
 	l.client("n1").must(toCents, `ALTER TABLE item RENAME price TO cents; ALTER TABLE other DROP price`)
 	l.client("n2").must(`ALTER TABLE item ADD price int; UPDATE item SET price = cents + 1;
 		ALTER TABLE item ALTER price SET NOT NULL, DROP cents`)
+	l.client("n1").must(`ALTER TABLE item RENAME TO product; CREATE VIEW item AS TABLE product`)
 	stop()
 	l.becomes(prices, "501")
 }
@@ -62,10 +63,15 @@ func TestStoppedLinkFailsTheMigrationUnlessItsNodeIsFenced(t *testing.T) {
 	m := l.client("n1").must("SET lock_timeout = '3s'")
 	m.fails("55P03) The changes of n3 do not arrive on n2", toCents)
 	m.must("BEGIN", "ALTER TABLE item ADD note text", "CREATE INDEX ON item (note)",
-		"CREATE TABLE new (id int)", "ALTER TABLE new ADD PRIMARY KEY (id)", "COMMIT")
+		"CREATE TABLE new (id int)", "ALTER TABLE new ADD FOREIGN KEY (id) REFERENCES other", "COMMIT")
 	l.becomes(prices, "5")
 	l.Exec("n1", "SELECT pg_replication_origin_create('healer:fence:app:1:n3:1:1')")
+	l.Mesh.Link("n1", "n3").Cut()
 	m.must("RESET lock_timeout", toCents)
+	l.client("n2").must("INSERT INTO item VALUES (4, 500)")
+	l.becomes("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'healer: waiting for n1'", "1", "n3")
+	l.Must(l.Mesh.Heal())
+	l.CaughtUp()
 	l.becomes(prices, "500")
 }
 

@@ -81,7 +81,8 @@ BEGIN
 	ELSIF words ~* '^alter table\M' THEN
 		RETURN QUERY SELECT healer_ddl.tables_behind('table', name, author), healer_ddl.need_of_actions(s, actions);
 		RETURN QUERY SELECT healer_ddl.tables_behind('parent', healer_ddl.name_after(parent[1], '^ ?'), author), 'share'
-		FROM regexp_matches(s.code, '"[^"]*"|\mreferences\M((?:"[^"]*"|[^",(])+)', 'gi') parent WHERE FOUND;
+		FROM regexp_matches(s.code, '"[^"]*"|\mreferences\M((?:"[^"]*"|[^",(])+)', 'gi') parent
+		WHERE FOUND AND healer_ddl.has_other_writers(healer_ddl.resolve(name, author));
 		name := healer_ddl.name_after(s.code, '\m(?:attach|detach) partition ?');
 		RETURN QUERY SELECT healer_ddl.tables_behind('table', name, author), 'exclusive';
 	END IF;

@@ -74,9 +74,11 @@ BEGIN
 		PERFORM pg_sleep(0.01), pg_stat_clear_snapshot();
 		CONTINUE WHEN NOT EXISTS (SELECT FROM healer_ddl.gates() WHERE pid = pg_backend_pid() AND (kept OR taken));
 		EXECUTE format('LOCK ONLY %s IN %s EXCLUSIVE MODE', rel, CASE WHEN NOT readable THEN 'ACCESS' END);
+		-- This commits ahead of the clients, so their new rows overtake the migration nowhere, not even on a fenced node.
+		PERFORM healer_ddl.come_after(NULL) WHERE NOT readable;
 		EXIT;
 	END LOOP;
-	RAISE query_canceled; -- which lets go sooner than a commit
+	RETURN true;
 EXCEPTION WHEN query_canceled OR undefined_table OR invalid_schema_name OR deadlock_detected THEN
 	RETURN true;
 END $$;
