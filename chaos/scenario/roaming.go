@@ -35,7 +35,7 @@ func (g *draw) roam(s *Scenario) {
 	}
 }
 
-// roamAndDeploy draws one plot for these clients, and six releases: one before the faults, three during and two after.
+// roamAndDeploy draws one plot for these clients, and four releases: one before the faults, two during and one after.
 func (g *draw) roamAndDeploy(s *Scenario) {
 	all := append(everydayPlots(),
 		plot{about: "a link is late", make: func(g *draw) { g.lateLink(Event{}, g.others()) }},
@@ -61,9 +61,9 @@ func (g *draw) roamAndDeploy(s *Scenario) {
 			g.add(Event{At: g.between(from, to), Fault: fault.Fault{Kind: fault.Deploy, Node: g.node()}})
 		}
 	}
-	deploy(1, time.Second, calm)
-	deploy(3, calm, end)
-	deploy(2, end, end+2*calm)
+	deploy(1, time.Second, calm/2)
+	deploy(2, calm, end)
+	deploy(1, end, end+2*calm)
 }
 
 // lateLink delays the changes of the first node to the second. For counts from the proof, which takes twice the delay.

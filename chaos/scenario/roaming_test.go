@@ -46,8 +46,8 @@ func TestReleasesSurroundTheFaults(t *testing.T) {
 			t.Fatalf("%v:\n%s", err, file)
 		}
 		timed := slices.DeleteFunc(s.Schedule, func(e Event) bool { return e.After != "" })
-		if len(timed) < 7 || timed[0].Kind != fault.Deploy || timed[len(timed)-1].Kind != fault.Deploy {
-			t.Errorf("want faults between six releases:\n%s", file)
+		if len(timed) < 5 || timed[0].Kind != fault.Deploy || timed[len(timed)-1].Kind != fault.Deploy {
+			t.Errorf("want faults between four releases:\n%s", file)
 		}
 	}
 }

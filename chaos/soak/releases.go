@@ -2,7 +2,6 @@ package soak
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -16,14 +15,21 @@ import (
 // fencedRows replaces the code unconverted if the run proves that a fenced node wrote all those rows.
 const fencedRows = "fenced_rows"
 
-// releasedAndWritten returns nil if all releases have committed, and each roaming client has written after them and
-// after that time.
-func (r *run) releasedAndWritten(since time.Duration) error {
-	attempts, err := r.roamers.Released()
-	for _, a := range attempts {
-		since = max(since, a.Ended)
+// awaitReleases waits until the releases of the roaming clients have committed, and returns when the last fault or
+// release has ended. The clients then slow down, which makes the rest of the run cheaper.
+func (r *run) awaitReleases(ctx context.Context, lastFault time.Duration) time.Duration {
+	err := r.poll(ctx, time.Now().Add(healthyWithin), func(context.Context) (err error) {
+		r.out.attempts, err = r.roamers.Released()
+		return err
+	})
+	if err != nil {
+		r.violate("under_load", "%s after the last fault had ended: %v", healthyWithin, err)
 	}
-	return errors.Join(err, r.roamers.WroteSince(since))
+	if err != nil || len(r.out.attempts) == 0 {
+		return lastFault
+	}
+	r.roamers.Ease()
+	return max(lastFault, r.out.attempts[len(r.out.attempts)-1].Ended)
 }
 
 // doubts returns the reasons of all agents if they report rows in doubt and nothing else.
@@ -63,7 +69,7 @@ func (r *run) orDoubts(healthy func(context.Context) error) func(context.Context
 
 // judgeReleases compares the nodes' schemas, and finds out who wrote the rows in doubt.
 func (r *run) judgeReleases(ctx context.Context) {
-	r.out.attempts, _ = r.roamers.Released() // healUnderLoad has reported the error
+	r.out.attempts, _ = r.roamers.Released() // awaitReleases has reported the error
 	if roaming.OnlyFenced(r.doubted, r.out.roamed.LateWrites(r.out.attempts)) {
 		r.out.Run.NeedsPerson = []string{fencedRows}
 	}

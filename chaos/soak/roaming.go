@@ -11,7 +11,6 @@ import (
 
 	"healer/api"
 	"healer/chaos/check"
-	"healer/chaos/fault"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/roaming"
 )
@@ -67,10 +66,11 @@ func (r *run) healUnderLoad(ctx context.Context) {
 	for _, f := range r.line.faults() {
 		lastFault = max(lastFault, f.Until)
 	}
+	lastFault = r.awaitReleases(ctx, lastFault)
 	since := r.out.Run.Start.Add(lastFault)
 	healthy := r.orDoubts(r.lab.Healthy)
 	err := r.poll(ctx, since.Add(healthyWithin), func(ctx context.Context) error {
-		return errors.Join(r.releasedAndWritten(lastFault), healthy(ctx))
+		return errors.Join(r.roamers.WroteSince(lastFault), healthy(ctx))
 	})
 	r.out.healthyAfter = time.Since(since)
 	r.out.status = r.statusText(ctx)
@@ -115,8 +115,8 @@ func (r *run) settleRivals(ctx context.Context) error {
 
 func (r *run) wroteEnough(context.Context) error {
 	least := leastWrites
-	if slices.Contains(r.s.Faults(), string(fault.Deploy)) { // these runs have one plot instead of three
-		least /= 2
+	if len(r.out.attempts) > 0 { // these runs have one plot instead of three
+		least /= 4
 	}
 	if n := r.roamers.History().Count().Acknowledged; n < least {
 		return fmt.Errorf("only %d writes were acknowledged, and a run needs %d", n, least)

@@ -74,6 +74,13 @@ func Start(ctx context.Context, o Options) *App {
 	return a
 }
 
+// Ease lets the clients go on at a quarter of their pace.
+func (a *App) Ease() {
+	for _, c := range a.clients {
+		c.eased.Store(true)
+	}
+}
+
 // Stop ends the clients. It may be called again.
 func (a *App) Stop() {
 	a.stop()

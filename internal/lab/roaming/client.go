@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -32,6 +33,7 @@ type client struct {
 	dice  *rand.Rand
 	conns map[string]*pgx.Conn
 	trail trail
+	eased atomic.Bool
 
 	mu     sync.Mutex
 	writes []Write
@@ -43,13 +45,17 @@ func (c *client) String() string { return fmt.Sprintf("client %d of %s", c.id, c
 
 func (c *client) run(ctx context.Context) {
 	for {
+		pause := pace/2 + time.Duration(c.dice.Int64N(int64(pace)))
+		if c.eased.Load() {
+			pause *= 4
+		}
 		select {
 		case <-ctx.Done():
 			for node := range c.conns {
 				c.hangUp(node)
 			}
 			return
-		case <-time.After(pace/2 + time.Duration(c.dice.Int64N(int64(pace)))):
+		case <-time.After(pause):
 			err := c.turn(ctx)
 			c.mu.Lock()
 			c.trouble = err

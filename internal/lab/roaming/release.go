@@ -129,16 +129,20 @@ func retryable(err error) bool {
 	return slices.Contains([]string{"55P03", "40P01", "40001", "53100"}, told.Code)
 }
 
-// refuge returns the node for the next attempt. The tool leaves a failed node as a tenant does: without a quorum,
-// only that node can tell what became of a commit that got no answer.
+// refuge returns the node for the next attempt, as a load balancer would. But only the node itself can tell what
+// became of a commit that got no answer, unless it has failed and there is a quorum.
 func (t *tool) refuge(ctx context.Context, node string) string {
-	if t.unanswered() != nil && !t.opts.Quorum {
+	if t.opts.Agents.Writable(ctx, node) {
 		return node
 	}
-	for _, other := range t.opts.names() {
-		if other != node && slices.Contains(t.opts.Agents.Failed(ctx, other), node) {
-			return other
-		}
+	names := t.opts.names()
+	other := names[(slices.Index(names, node)+1)%len(names)]
+	last := t.unanswered()
+	if last == nil {
+		return other
+	}
+	if t.opts.Quorum && slices.Contains(t.opts.Agents.Failed(ctx, other), last.Node) {
+		return other
 	}
 	return node
 }
