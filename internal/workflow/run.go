@@ -216,6 +216,9 @@ func (r *run) rejoin() *rejoin.Run {
 	w := rejoin.New(r.Engine, r.gaps(), r.waiter, r)
 	if r.deliversUnsent() {
 		w.Unsent = r.duplicates
+		nodes := append([]string{r.job.Plan.Node}, r.job.Plan.Readers...)
+		o := schemachange.Options{Config: r.Config, Engine: r.Engine, Servers: r.Servers, Sound: nodes}
+		w.Convert = schemachange.New(r.nodes, r.duplicates, o).ConvertUnsent
 	}
 	if r.handlesDeposedTail() {
 		w.Terms = &rejoin.Terms{

@@ -54,6 +54,8 @@ type Options struct {
 	Migrated bool
 	// Dropping lists the tables and columns that the provider still has but is about to drop; see replay.Gap.
 	Dropping []replay.Dropping
+	// Converted lists, by provider, the columns whose values are read from its rows instead of its WAL.
+	Converted map[string][]replay.Converted
 
 	// diagnosed has the links as a plan found them.
 	diagnosed topology.Flows

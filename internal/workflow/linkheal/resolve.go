@@ -185,6 +185,7 @@ func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription s
 		return err
 	}
 	l.gap.Migrated, l.gap.Books, l.gap.Dropping = true, &replay.Books{Conn: catalog}, s.options.Dropping
+	l.gap.Converted = s.options.Converted[pair.From]
 	return postgres.Wrap(pair.From, db.Configure(ctx, catalog, db.TextSettings()))
 }
 

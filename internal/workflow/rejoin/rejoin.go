@@ -40,6 +40,8 @@ type Run struct {
 	*step.Nodes
 	// Unsent, if set, applies the node's unsent transactions instead of leaving them to PostgreSQL's apply workers.
 	Unsent *linkheal.Resolver
+	// Convert, if set, returns the options with which Unsent adapts them to the conversions that the node has missed.
+	Convert func(ctx context.Context, node string, catchUp func()) (linkheal.Options, error)
 	// Terms, if set, prevents the unsent transactions of a deposed primary from overriding what clients have written since.
 	Terms *Terms
 
@@ -55,6 +57,8 @@ type Run struct {
 	delivering sync.Mutex
 	// tailPassed is set, under delivering, once the tail is dealt with for the first reader.
 	tailPassed bool
+	// caughtUp makes only the first reader wait for the node's migrations.
+	caughtUp sync.Once
 }
 
 // New makes a Run without contacting any server. The caller must close it.

@@ -19,15 +19,18 @@ const UnsentLimit = time.Minute
 // unsent transactions as link healing does. An apply worker would write them over newer rows, and clients would then build on the
 // stale values. If the run is killed, the regular healing of links continues the work.
 func (r *Run) deliverUnsent(ctx context.Context, p planner.Plan, reader string, sub topology.Subscription, fence topology.Fence) (executor.Result, error) {
-	limited, cancel := context.WithTimeout(ctx, UnsentLimit)
-	defer cancel()
 	r.delivering.Lock()
 	defer r.delivering.Unlock()
+	o, err := r.unsentOptions(ctx, p)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	limited, cancel := context.WithTimeout(ctx, UnsentLimit)
+	defer cancel()
 	if err := r.engine.TakeOverFenced(ctx, reader, sub, fence); err != nil {
 		return executor.Result{}, err
 	}
-	res, err := r.Unsent.Resolve(limited, []linkheal.Stopped{{Pair: engine.Pair{From: p.Node, To: reader}, Subscription: sub.Name}},
-		linkheal.Options{Nodes: r.waitOptions(p).Nodes, CompareLater: true})
+	res, err := r.Unsent.Resolve(limited, []linkheal.Stopped{{Pair: engine.Pair{From: p.Node, To: reader}, Subscription: sub.Name}}, o)
 	out := executor.Result{Evidence: "mark removed; " + res.Evidence, Conflicts: res.Conflicts}
 	switch {
 	case err == nil || ctx.Err() != nil:
@@ -42,6 +45,30 @@ func (r *Run) deliverUnsent(ctx context.Context, p planner.Plan, reader string, 
 		"node", reader, "subscription", sub.Name, "error", err)
 	out.Evidence = "mark removed; subscription " + sub.Name + " applies the remaining unsent transactions of " + p.Node + ": " + err.Error()
 	return out, r.handBack(ctx, p.Node, reader, limited.Err() != nil)
+}
+
+// migrationLimit is how long the unsent transactions wait for their node to apply a conversion that it has missed.
+const migrationLimit = 20 * time.Second
+
+func (r *Run) unsentOptions(ctx context.Context, p planner.Plan) (o linkheal.Options, err error) {
+	if r.Convert != nil {
+		o, err = r.Convert(ctx, p.Node, func() { r.caughtUp.Do(func() { r.catchUp(ctx, p) }) })
+	}
+	o.Nodes, o.CompareLater = r.waitOptions(p).Nodes, true
+	return o, err
+}
+
+// catchUp waits a while for the returned node to apply its readers' transactions.
+func (r *Run) catchUp(ctx context.Context, p planner.Plan) {
+	ctx, cancel := context.WithTimeout(ctx, migrationLimit)
+	defer cancel()
+	var links []engine.Pair
+	for _, reader := range p.Readers {
+		links = append(links, engine.Pair{From: reader, To: p.Node})
+	}
+	if err := r.waiter.Barrier(r.waitOptions(p), links)(ctx); err != nil {
+		r.Log.Warn("the returned node may lack a migration, so its rows are converted after they have arrived", "error", err)
+	}
 }
 
 // handBack returns the link to its subscription. After an interrupted attempt it is unknown which rows had conflicts, or whether

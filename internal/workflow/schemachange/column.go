@@ -71,17 +71,14 @@ type markedColumn struct {
 	// identity is set for an identity column. byDefault is the value for a new row, as SQL; empty for NULL.
 	identity  bool
 	byDefault string
-	// first is set for a backfill. It is the column's initial value, as SQL. Rows that keep this value on the origin are not
-	// staged.
-	first string
-	// finalAfterFill is set if replication does the rest once the staged values are written, so the column need not be compared
-	// afterwards.
-	finalAfterFill bool
+	// exactType is Type with its modifier.
+	exactType string
 }
 
 // columnSQL describes column $2 of table $1.
 const columnSQL = `SELECT n.nspname, c.relname, a.attname, a.attidentity <> '', CASE a.attidentity WHEN '' THEN pg_get_expr(d.adbin, d.adrelid)
-		ELSE format('nextval(%L)', pg_get_serial_sequence(c.oid::regclass::text, a.attname)) END
+		ELSE format('nextval(%L)', pg_get_serial_sequence(c.oid::regclass::text, a.attname)) END,
+		format_type(a.atttypid, a.atttypmod)
 	FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace
 	LEFT JOIN pg_attrdef d ON (d.adrelid, d.adnum) = (a.attrelid, a.attnum) WHERE a.attrelid = $1::oid AND a.attnum = $2::int2 AND NOT a.attisdropped`
 
@@ -92,6 +89,7 @@ func readColumn(ctx context.Context, conn *pgconn.PgConn, node string, m mark.Sc
 		return nil, err
 	}
 	c := &markedColumn{to: conn, node: node, identity: db.IsTrue(got[0][3]), byDefault: string(got[0][4])}
+	c.exactType = string(got[0][5])
 	c.table, err = schema.ReadTable(ctx, conn, topology.TableName{Schema: string(got[0][0]), Name: string(got[0][1])})
 	if err != nil || c.table == nil || len(c.table.Keys) == 0 {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"healer/internal/data/server/db"
 	"healer/postgres"
 	"healer/postgres/mark"
+	"healer/topology"
 )
 
 // columnCopy is a column on one node that has a mark, a record on the server that its change is unfinished.
@@ -25,9 +26,8 @@ type columnCopy struct {
 	twice bool
 	// authors maps the node's replication origin IDs to node names.
 	authors map[uint32]string
-	// unchecked has the keys of the rows that were written on this node before the source's value replaced the result of the
-	// cast.
-	unchecked map[string]bool
+	// commit is the LSN of the schema change; 0 if it is not known.
+	commit topology.LSN
 }
 
 // columnCopies is one column on the source, whose values are authoritative, and on the targets that get those values.
@@ -36,13 +36,11 @@ type columnCopies struct {
 	targets []*columnCopy
 	// others are the nodes that got the new definition in another way. Stale values reach them too.
 	others []*columnCopy
-	// since is the transaction that changed the column's meaning on the source.
-	since uint32
 	// marked has the column on every node that has applied the change, from whichever origin. These copies have no session.
 	marked []*columnCopy
-	// replaced counts the replaced values. doubts has the rows whose value may have the old meaning.
+	// replaced counts the replaced values. right has the correct values of late rows, by key.
 	replaced int64
-	doubts   map[string]doubt
+	right    map[string][]byte
 }
 
 // sourceOf returns the node whose values a marked column gets: its origin or, while that is away, the first node whose links
@@ -81,7 +79,7 @@ func (r *Run) markedColumns(ctx context.Context, marks marksOfNodes) (out []*col
 
 // openCopy is openColumn plus what is needed to find out which node wrote each row.
 func (r *Run) openCopy(ctx context.Context, node string, m mark.Schema) (_ *columnCopy, err error) {
-	c := &columnCopy{mark: m, unchecked: map[string]bool{}}
+	c := &columnCopy{mark: m}
 	c.markedColumn, err = r.openColumn(ctx, node, m)
 	if err != nil || c.markedColumn == nil {
 		return nil, err
@@ -115,15 +113,15 @@ func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (c *columnCo
 	// A node that applied the change long ago may still have a mark for a node that is away.
 	like := marked[max(0, slices.IndexFunc(marked, func(m *columnCopy) bool { return m.first }))]
 	source := r.sourceOf(like.mark)
-	c = &columnCopies{since: like.mark.Meaning.Since, doubts: map[string]doubt{}}
+	c = &columnCopies{right: map[string][]byte{}}
 	on := func(node string) int {
 		return slices.IndexFunc(marked, func(m *columnCopy) bool { return m.node == node })
 	}
 	// A source that substitutes for the origin changed the column when it applied the change. Only its own mark says when that
 	// was.
-	dated := source == like.mark.Author
+	since, dated := like.mark.Meaning.Since, source == like.mark.Author
 	if i := on(source); i >= 0 {
-		c.since, dated = marked[i].mark.XID, true
+		since, dated = marked[i].mark.XID, true
 	}
 	for _, m := range marked {
 		if m.node == source {
@@ -141,8 +139,13 @@ func (r *Run) openCopies(ctx context.Context, marked []*columnCopy) (c *columnCo
 	if err != nil || c.source == nil { // if its schema has not just changed again, the column is about to be dropped
 		return c, cmp.Or(err, r.checkOriginUnchanged(ctx))
 	}
+	c.source.mark.XID = since
+	c.source.at, err = commitTime(ctx, c.source.to, since)
+	if err != nil {
+		return c, postgres.Wrap(source, err)
+	}
 	for _, node := range r.Sound {
-		if node == source || on(node) >= 0 || !c.renamed() {
+		if node == source || on(node) >= 0 {
 			continue
 		}
 		other, err := r.openByName(ctx, node, like)
@@ -172,13 +175,33 @@ func (r *Run) openByName(ctx context.Context, node string, like *columnCopy) (*c
 	return c, err
 }
 
-// followed returns the column on a node that got the change of meaning from another node; nil if no mark shows that.
-func (c *columnCopies) followed(node string) *columnCopy {
-	all := slices.Concat(c.targets, c.marked)
-	if i := slices.IndexFunc(all, func(f *columnCopy) bool { return f.node == node && f.mark.Meaning.Evidence != "" }); i >= 0 {
-		return all[i]
+// changedAt returns the commit timestamp that parts a node's writes with the old meaning from those with the new.
+func (c *columnCopies) changedAt(node string) int64 {
+	for _, f := range slices.Concat(c.targets, c.marked) {
+		if f.node == node && f.mark.Meaning.Evidence != "" {
+			return f.at
+		}
 	}
-	return nil
+	return c.source.at
+}
+
+// absent reports whether nothing shows when a node has changed the column, if at all.
+func (c *columnCopies) absent(node string) bool {
+	return !slices.ContainsFunc(slices.Concat(c.all(), c.marked), func(f *columnCopy) bool {
+		return f.node == node || f.mark.Author == node
+	})
+}
+
+// isLate reports whether a write that a node has received may have the old meaning, and no earlier plan has checked it.
+func (c *columnCopies) isLate(w write, on *columnCopy) bool {
+	writer := w.by.Author
+	if c.absent(writer) {
+		return writer != db.Deployment
+	}
+	unchecked := slices.ContainsFunc(c.targets, func(f *columnCopy) bool {
+		return f.first && (f == on || f.node == writer)
+	})
+	return (unchecked || w.copied) && w.by.At < c.changedAt(writer)
 }
 
 func (c *columnCopies) all() []*columnCopy {
@@ -198,13 +221,12 @@ func (c *columnCopies) changesMeaning() bool {
 	return slices.ContainsFunc(c.targets, func(f *columnCopy) bool { return f.first && f.mark.Meaning.Evidence != "" })
 }
 
-// renamed reports whether some target has the correct values for its own writes under the old table definition.
-func (c *columnCopies) renamed() bool {
-	return slices.ContainsFunc(c.targets, func(f *columnCopy) bool { return f.first && f.renamed() })
-}
-
-func (c *columnCopy) renamed() bool {
-	return (c.mark.Meaning.Evidence == renamed || c.mark.Meaning.Evidence == converted) && !c.twice
+// converts reports whether the targets have the correct values for their own writes under the old table definition.
+func (c *columnCopies) converts() bool {
+	return c.changesMeaning() && !slices.ContainsFunc(c.targets, func(f *columnCopy) bool {
+		exact := f.mark.Meaning.Evidence == renamed || f.mark.Meaning.Evidence == converted
+		return f.first && (f.twice || !exact)
+	})
 }
 
 // supersede makes the mark of a column that has changed again cover its earlier change too.

@@ -25,7 +25,11 @@ const (
 )
 
 func (r *Run) catchUp(ctx context.Context, _ string) (executor.Result, error) {
-	if err := r.reportLateRows(ctx); err != nil {
+	marks, err := r.allMarks(ctx)
+	if err == nil {
+		err = r.reportLateRows(ctx, marks)
+	}
+	if err != nil {
 		return executor.Result{}, err
 	}
 	applied, err := r.deliver(ctx, false)
@@ -91,7 +95,13 @@ func (r *Run) resolve(ctx context.Context, stopped []linkheal.Stopped, compareLa
 	if err != nil {
 		return executor.Result{}, err
 	}
-	return r.links.Resolve(ctx, stopped, linkheal.Options{Nodes: r.Sound, Migrated: true, Dropping: dropping, CompareLater: compareLater})
+	marks, err := r.allMarks(ctx)
+	if err != nil {
+		return executor.Result{}, err
+	}
+	return r.links.Resolve(ctx, stopped, linkheal.Options{
+		Nodes: r.Sound, Migrated: true, Dropping: dropping, Converted: conversions(marks), CompareLater: compareLater,
+	})
 }
 
 // linkResult is the outcome of waiting for one link.

@@ -20,8 +20,8 @@ import (
 )
 
 // A row is in doubt if its value may have the column's old meaning and the correct value is unknown. Records on the source's
-// server (marks) store the row's key and a digest of that value. They keep the plan unfinished until the row gets another value
-// or an operator drops them.
+// server (marks) store the row's key. They keep the plan unfinished until an operator drops them: a later write proves
+// nothing, because it may build on the wrong value.
 
 // CodeUnconverted is the code of the fault that lists such rows.
 const CodeUnconverted = "schema_unconverted"
@@ -56,38 +56,33 @@ func InDoubt(q agreed.Question) *planner.Refusal {
 
 func digest(value []byte) string { return fmt.Sprintf("%.4x", sha256.Sum256([]byte(label(value)))) }
 
-// doubt is a row in doubt. If awaits names an absent node, the row is judged again when that node applies the change.
-type doubt struct {
-	key    keyset.Key
-	awaits string
-}
-
-// markDoubts creates the marks for the rows in doubt. They replace the marks that were waiting for one of the current targets.
-func (r *Run) markDoubts(ctx context.Context, c *columnCopies) error {
+// markDoubts creates the marks for the rows in doubt. Those of an absent writer name it as their author, and are
+// replaced when it has applied the change. A target's mark from doubtCasts goes too, since it has the source's values now.
+func (r *Run) markDoubts(ctx context.Context, c *columnCopies, rows lateRows) error {
 	source := c.source
-	marks, err := agreed.Marks(ctx, r.Servers[source.node])
-	if err == nil {
-		err = r.forget(ctx, source.node, slices.DeleteFunc(marks, func(m mark.Schema) bool {
-			return !isDoubt(m) || m.Table != source.mark.Table || m.Column != source.mark.Column ||
-				!slices.ContainsFunc(c.targets, func(f *columnCopy) bool { return f.first && f.node == m.Author })
-		}))
-	}
-	byNode := map[string][]keyset.Key{}
-	for _, d := range c.doubts {
-		node := cmp.Or(d.awaits, source.node)
-		byNode[node] = append(byNode[node], d.key)
-	}
 	for _, f := range c.targets {
-		if err == nil && f.first {
-			err = r.forgetCasts(ctx, f, source.node)
+		if !f.first {
+			continue
+		}
+		if err := cmp.Or(r.forgetDoubts(ctx, source, f.node), r.forgetDoubts(ctx, f, source.node)); err != nil {
+			return err
 		}
 	}
-	for node, keys := range byNode {
-		if err == nil {
-			err = r.markRows(ctx, source, mark.Schema{Peer: c.targets[0].node, Table: source.mark.Table, Column: source.mark.Column, Author: node}, keys)
+	byAuthor := map[string][]keyset.Key{}
+	for _, row := range rows {
+		author := source.node
+		if c.absent(row.by.Author) {
+			author = row.by.Author
+		}
+		byAuthor[author] = append(byAuthor[author], row.key)
+	}
+	for author, keys := range byAuthor {
+		m := mark.Schema{Peer: c.targets[0].node, Table: source.mark.Table, Column: source.mark.Column, Author: author}
+		if err := r.markRows(ctx, source, m, keys); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // doubtCasts marks a whole column as in doubt if the node has only cast it and the origin was lost before its values were copied.
@@ -112,17 +107,19 @@ func (r *Run) doubtColumn(ctx context.Context, node string, m mark.Schema) error
 	return postgres.Wrap(node, createMarks(ctx, c.to, m.Doubting(r.Servers[node].Database(), mark.Rows{Table: c.table.Name})))
 }
 
-// forgetCasts removes the mark of doubtCasts from a target that has received the origin's values after all.
-func (r *Run) forgetCasts(ctx context.Context, f *columnCopy, origin string) error {
+// forgetDoubts removes a column's marks for rows in doubt that were waiting for the given node.
+func (r *Run) forgetDoubts(ctx context.Context, f *columnCopy, awaited string) error {
 	marks, err := agreed.Marks(ctx, r.Servers[f.node])
 	if err != nil {
 		return err
 	}
 	return r.forget(ctx, f.node, slices.DeleteFunc(marks, func(m mark.Schema) bool {
-		return !isDoubt(m) || m.Table != f.mark.Table || m.Column != f.mark.Column || m.Peer != f.node || m.Author != origin
+		sameColumn := m.Table == f.mark.Table && m.Column == f.mark.Column
+		return !isDoubt(m) || !sameColumn || m.Author != awaited
 	}))
 }
 
+// markRows lists the rows that still exist. Earlier releases expect a digest of the value after each key.
 func (r *Run) markRows(ctx context.Context, source *columnCopy, m mark.Schema, keys []keyset.Key) error {
 	slices.SortFunc(keys, slices.Compare)
 	values, err := lookUp(ctx, source.to, source.table, keys, "t."+schema.QuoteIdent(source.Name))
@@ -141,7 +138,7 @@ func (r *Run) markRows(ctx context.Context, source *columnCopy, m mark.Schema, k
 	return postgres.Wrap(source.node, createMarks(ctx, source.to, m.Doubting(r.Servers[source.node].Database(), rows)))
 }
 
-// doubtsLeft removes the marks whose rows are no longer in doubt, and returns a fault that lists the remaining rows.
+// doubtsLeft returns a fault that lists the rows in doubt.
 func (r *Run) doubtsLeft(ctx context.Context) error {
 	var all *topology.Fault
 	for _, node := range r.Sound {
@@ -173,81 +170,50 @@ func (r *Run) doubtsLeft(ctx context.Context) error {
 	return all
 }
 
-// doubtsIn is doubtsLeft for one column. The fault is nil if no row is left. Its hint has only the statement from dismissHint.
+// doubtsIn is doubtsLeft for one column or table. The fault is nil if the column is gone. Its hint is from dismissHint.
 func (r *Run) doubtsIn(ctx context.Context, node string, marks []mark.Schema) (*topology.Fault, error) {
-	if marks[0].Column == 0 {
-		return r.lost(node, marks), nil
+	m := marks[0]
+	f := &topology.Fault{Code: CodeUnconverted, Node: node, Hint: r.dismissHint(node, m)}
+	if rows, _ := m.Doubts(); m.Column == 0 {
+		f.Err = fmt.Errorf("%s wrote %s of %s before a migration from %s had reached it, "+
+			"and Healer could not convert those rows to the new table definition; "+
+			"to see them as they were written, use healer repairs list and healer repairs show (reason %s)",
+			node, cmp.Or(listed(marks), "rows"), rows.Table, m.Author, reasonOldShape)
+		return f, nil
 	}
-	c, err := r.openColumn(ctx, node, marks[0])
+	c, err := r.openColumn(ctx, node, m)
 	if err != nil {
 		return nil, err
 	}
 	if c == nil {
 		return nil, r.forget(ctx, node, marks)
 	}
-	defer postgres.Hangup(c.to)
-	var left []keyset.Key
-	var resolved []mark.Schema
-	unnamed := false
+	postgres.Hangup(c.to)
+	rows := cmp.Or(listed(marks), "the rows that other nodes wrote during the migration")
+	if cast := slices.IndexFunc(marks, func(m mark.Schema) bool { return m.Peer == node }); cast >= 0 {
+		rows = "all rows, because " + marks[cast].Author + " was lost before its values were copied"
+	}
+	f.Err = fmt.Errorf("a migration converted column %s of %s while other nodes were writing to the table; "+
+		"unconverted values may remain in %s", c.Name, c.table.Name, rows)
+	return f, nil
+}
+
+// listed formats the first keys in the marks for a message. It is empty if a mark refers to the whole table.
+func listed(marks []mark.Schema) string {
+	const most = 200
+	var columns, named []string
 	for _, m := range marks {
 		rows, _ := m.Doubts()
-		if len(rows.Columns) != len(c.table.Keys[0].Columns)+1 {
-			unnamed = true
-			continue
+		columns = rows.Columns
+		if len(columns) == 0 {
+			return ""
 		}
-		keys, err := c.unchanged(ctx, rows)
-		if err != nil {
-			return nil, postgres.Wrap(node, err)
+		if m.Column != 0 { // without the digest
+			columns = columns[:len(columns)-1]
 		}
-		left = append(left, keys...)
-		if len(keys) == 0 {
-			resolved = append(resolved, m)
+		for _, k := range rows.Keys {
+			named = append(named, "("+strings.Join(k[:len(columns)], ", ")+")")
 		}
-	}
-	if err := r.forget(ctx, node, resolved); err != nil || len(left) == 0 && !unnamed {
-		return nil, err
-	}
-	return r.unconverted(c, marks, left, unnamed), nil
-}
-
-// unchanged returns the rows in doubt that still have the doubtful value.
-func (c *markedColumn) unchanged(ctx context.Context, rows mark.Rows) (left []keyset.Key, _ error) {
-	last := len(rows.Columns) - 1
-	var keys []keyset.Key
-	for _, k := range rows.Keys {
-		keys = append(keys, k[:last])
-	}
-	values, err := lookUp(ctx, c.to, c.table, keys, "t."+schema.QuoteIdent(c.Name))
-	for i, value := range values {
-		if value != nil && digest(value[0]) == rows.Keys[i][last] {
-			left = append(left, keys[i])
-		}
-	}
-	return left, err
-}
-
-func (r *Run) unconverted(c *markedColumn, marks []mark.Schema, keys []keyset.Key, unnamed bool) *topology.Fault {
-	rows := rowsWith(schema.KeyNames(c.table.Keys[0].Columns), keys)
-	cast := slices.IndexFunc(marks, func(m mark.Schema) bool { return m.Peer == c.node })
-	switch {
-	case cast >= 0:
-		rows = "all rows, because " + marks[cast].Author + " was lost before its values were copied"
-	case unnamed:
-		rows = "the rows that other nodes wrote during the migration"
-	}
-	return &topology.Fault{
-		Code: CodeUnconverted, Node: c.node,
-		Err:  fmt.Errorf("a migration converted column %s of %s while other nodes were writing to the table; unconverted values may remain in %s", c.Name, c.table.Name, rows),
-		Hint: r.dismissHint(c.node, marks[0]),
-	}
-}
-
-// rowsWith formats the keys of the first rows for a message.
-func rowsWith(columns []string, keys []keyset.Key) string {
-	const most = 200
-	var named []string
-	for _, k := range keys {
-		named = append(named, "("+strings.Join(k, ", ")+")")
 	}
 	named = slices.Compact(slices.Sorted(slices.Values(named)))
 	rows := fmt.Sprintf("the rows with (%s) = %s", strings.Join(columns, ", "), strings.Join(named[:min(len(named), most)], " "))

@@ -95,11 +95,7 @@ type lateTable struct {
 
 // reportLateRows saves the late rows of all marked tables, and creates the marks that report them. It must run before the links
 // catch up: until then a link's slot retains WAL that the history slot may not have.
-func (r *Run) reportLateRows(ctx context.Context) error {
-	all, err := r.allMarks(ctx)
-	if err != nil {
-		return err
-	}
+func (r *Run) reportLateRows(ctx context.Context, all marksOfNodes) error {
 	for node, marks := range all {
 		byOrigin := map[string][]mark.Schema{}
 		for _, m := range marks {
@@ -283,29 +279,4 @@ func savedChange(c *wal.Change) gate.Saved {
 		}
 	}
 	return s
-}
-
-// lost returns the fault for the marks that report the late rows of one table. Healer cannot detect that they have been dealt
-// with, so only an operator can clear it.
-func (r *Run) lost(node string, marks []mark.Schema) *topology.Fault {
-	first, _ := marks[0].Doubts()
-	var keys []keyset.Key
-	unnamed := false
-	for _, m := range marks {
-		rows, _ := m.Doubts()
-		unnamed = unnamed || len(rows.Columns) == 0
-		for _, k := range rows.Keys {
-			keys = append(keys, k)
-		}
-	}
-	rows := rowsWith(first.Columns, keys)
-	if unnamed {
-		rows = "rows"
-	}
-	return &topology.Fault{
-		Code: CodeUnconverted, Node: node, Hint: r.dismissHint(node, marks[0]),
-		Err: fmt.Errorf("%s wrote %s of %s before a migration from %s had reached it, and Healer could not convert those rows to the new table definition; "+
-			"to see them as they were written, use healer repairs list and healer repairs show (reason %s)",
-			node, rows, first.Table, marks[0].Author, reasonOldShape),
-	}
 }

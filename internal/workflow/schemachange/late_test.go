@@ -210,3 +210,18 @@ func TestLateValueThatOvertakesItsRowIsConverted(t *testing.T) {
 	l.synced()
 	l.all(`SELECT id, x FROM a`, "(1,700)(2,200)(3,300)")
 }
+
+// n3 has no marks, like a node that was closed in time. A client of n1 adds to one of the two stale values.
+func TestLateValueThatIsBuiltOnIsNamed(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := crossed(t, false, crossing{
+		table: "a", migration: []string{`ALTER TABLE @ ALTER x TYPE numeric(9, 2) USING x * 100`},
+		late: `UPDATE @ SET x = 7 WHERE id < 3`,
+	})
+	l.CaughtUp()
+	l.Exec("n3", `SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin WHERE roname ^@ 'healer:schema:'`)
+	l.Exec("n1", `UPDATE a SET x = x + 1 WHERE id = 1`)
+	l.named("a", "(1)")
+	l.all(`SELECT id, x FROM a WHERE id > 1`, "(2,700.00)(3,300.00)")
+}

@@ -23,7 +23,7 @@ import (
 //
 // The catalogs record neither a USING expression nor a backfill, and the results for other rows do not prove what the result for
 // one more row would be. So the targets get the origin's values, and the step values reports the rows that were written under the
-// old table definition: see stale.go. Only after a rename does the node that wrote such a row have its correct value.
+// old table definition: see latevalues.go. Only after a rename does the node that wrote such a row have its correct value.
 
 // The evidence that a target's mark (the record of the unfinished change on its server) has about such a column.
 const (
@@ -149,6 +149,9 @@ func (r *Run) numberOnOrigin(node string, c ddl.Change, old *catalog.Object) int
 	}
 	return c.To.ID.Sub
 }
+
+// partsSQL selects table $1 and its partitions.
+const partsSQL = `(SELECT relid FROM pg_partition_tree($1::regclass) UNION SELECT $1::regclass)`
 
 // changedSQL selects two transactions: the one that gave a column of table $1 its meaning, and the one that last rewrote the
 // table. A catalog row only shows the last transaction that updated it, so the oldest xmin is the best estimate. $2 is the attnum

@@ -157,7 +157,8 @@ func TestValuesThatArePassedOn(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := newLab(t, localpg.Options{Schema: []string{change{table: "a", typ: "int", values: "1,2,3"}.create()}})
-	l.Exec("n1", `ALTER TABLE a ALTER x TYPE bigint USING x * 100; UPDATE a SET v = 'new' WHERE id IN (2, 3, 5)`)
+	l.Exec("n1", `ALTER TABLE a ALTER x TYPE bigint USING x * 100`)
+	l.Exec("n1", `UPDATE a SET v = 'new' WHERE id IN (2, 3, 5)`)
 	l.CaughtUp()
 	l.Exec("n2", `UPDATE a SET v = 'old' WHERE id IN (1, 2, 4, 5)`)
 	l.CaughtUp()
@@ -167,7 +168,7 @@ func TestValuesThatArePassedOn(t *testing.T) {
 	l.Exec("n3", `UPDATE a SET v = 'followed' WHERE id IN (3, 5, 6)`)
 	l.CaughtUp()
 	l.Exec("n1", `UPDATE a SET v = 'a cast is passed on' WHERE id = 6`)
-	l.named("a", "(1) (6)")
+	l.named("a", "(1) (2) (4) (5) (6)")
 	l.all(`SELECT id, x FROM a WHERE id < 7`, "(1,1)(2,200)(3,300)(4,4242)(5,200)(6,3)")
 }
 
@@ -215,9 +216,9 @@ func TestRowsInDoubtAreNamed(t *testing.T) {
 		t.Errorf("the old values are not saved: %.2000s", saved)
 	}
 
-	l.Log("only a write of the column settles a row")
+	l.Log("a later write settles no row, because it may build on the old value")
 	l.Exec("n2", `UPDATE a SET x = x + id WHERE id = 1; UPDATE a SET v = 'later' WHERE id = 2; DELETE FROM a WHERE id = 3`)
-	l.fails("in the rows with (id) = (2) (check")
+	l.fails("in the rows with (id) = (1) (2) (3) (check")
 	l.Exec("n1", `SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin WHERE starts_with(roname, 'healer:schema:app:0/' || 'a'::regclass::oid || '/3/')`)
 	l.synced()
 }

@@ -114,9 +114,14 @@ func (r *Run) syncColumn(ctx context.Context, marked, all []*columnCopy) (int64,
 		return 0, err
 	}
 	c.marked = slices.DeleteFunc(all, func(m *columnCopy) bool { return m.table.Name != marked[0].table.Name || m.Name != marked[0].Name })
-	var traced *tracing
-	if c.renamed() {
-		traced, err = r.correctStale(ctx, c)
+	search := c.changesMeaning()
+	var late lateRows
+	if c.converts() {
+		late, err = r.findLate(ctx, c)
+		search = len(late) > 0
+		if search {
+			err = r.correctLate(ctx, c, late)
+		}
 		if err != nil {
 			return c.replaced, err
 		}
@@ -126,11 +131,8 @@ func (r *Run) syncColumn(ctx context.Context, marked, all []*columnCopy) (int64,
 			return c.replaced, err
 		}
 	}
-	if traced == nil && c.changesMeaning() { // only now is it known where clients may have replicated a cast value
-		traced, err = r.traceAndJudge(ctx, c)
-	}
-	if err == nil && traced != nil {
-		err = r.doubtRest(ctx, traced)
+	if search {
+		late, err = r.leftInDoubt(ctx, c)
 	}
 	if err != nil {
 		return c.replaced, err
@@ -138,7 +140,7 @@ func (r *Run) syncColumn(ctx context.Context, marked, all []*columnCopy) (int64,
 	for _, m := range marked {
 		m.first = false
 	}
-	return c.replaced, r.markDoubts(ctx, c)
+	return c.replaced, r.markDoubts(ctx, c, late)
 }
 
 // copyValues replaces a column's values in the row versions that a target has now. Once all nodes have applied each other's
@@ -154,9 +156,6 @@ func (r *Run) copyValues(ctx context.Context, c *columnCopies, f *columnCopy) er
 	}
 	older := fmt.Sprintf("age(t.xmin) > age('%s'::xid) AND t.xmin <> ALL ('%s'::xid[])", got[0][0], got[0][1])
 	keys, err := r.differing(ctx, c.source, f)
-	if err == nil && f.first && onlyCast(f.mark.Meaning) { // a row may be equal only because a client replicated its cast value
-		err = r.eachVersion(ctx, f, f.mark.XID, f.noteUnchecked)
-	}
 	if err != nil {
 		return err
 	}
@@ -261,7 +260,6 @@ func (r *Run) copyUnsent(ctx context.Context, c *columnCopies, f *columnCopy, ro
 
 // copyDiffering writes the source's values into the target's rows, where they still meet the condition.
 func (r *Run) copyDiffering(ctx context.Context, c *columnCopies, f *columnCopy, has, wanted []*version, condition string) error {
-	f.noteUnchecked(has)
 	var differing []replacement
 	for i, v := range has {
 		if v != nil && c.differs(v, wanted[i]) {
@@ -270,25 +268,7 @@ func (r *Run) copyDiffering(ctx context.Context, c *columnCopies, f *columnCopy,
 	}
 	n, err := r.replace(ctx, f, differing, condition, reasonComputed)
 	c.replaced += n
-	if err != nil || int(n) == len(differing) {
-		return err
-	}
-	var keys []keyset.Key // a client has updated some of the rows first
-	for _, d := range differing {
-		keys = append(keys, d.key)
-	}
-	has, err = f.versions(ctx, keys, "true")
-	f.noteUnchecked(has)
 	return err
-}
-
-// noteUnchecked records which of a target's rows were written while they may still have had a mere cast value.
-func (c *columnCopy) noteUnchecked(all []*version) {
-	for _, v := range all {
-		if v != nil && v.written && c.first && onlyCast(c.mark.Meaning) {
-			c.unchecked[v.key.ID()] = true
-		}
-	}
 }
 
 // differs reports whether a target's row should get the source's value.

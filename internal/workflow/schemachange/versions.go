@@ -23,16 +23,27 @@ type version struct {
 	written, chosen bool
 }
 
-// eachVersion calls do, in batches, with a node's rows that were written after the transaction since.
-func (r *Run) eachVersion(ctx context.Context, c *columnCopy, since uint32, do func([]*version)) error {
-	query := selectValues(c.table, c.Name, db.StampOf("t")) + " WHERE NOT " + storedBy(since)
+// label encodes a value as a string that also distinguishes NULL.
+func label(value []byte) string {
+	if value == nil {
+		return "n"
+	}
+	return "v" + string(value)
+}
+
+func present(all []*version) []*version {
+	return slices.DeleteFunc(all, func(v *version) bool { return v == nil })
+}
+
+// eachVersion calls do with the rows that a node has stored since it changed the column.
+func (r *Run) eachVersion(ctx context.Context, c *columnCopy, do func(write)) error {
+	query := selectValues(c.table, c.Name, db.StampOf("t")) + " WHERE NOT " + storedBy(c.mark.XID)
 	return r.fetch(ctx, c.node, query, func(rows db.Rows) error {
-		all := make([]*version, len(rows))
-		for i, row := range rows {
+		for _, row := range rows {
 			end := len(row) - 1
-			all[i] = &version{key: keyOf(row[1:end]), value: row[0], by: db.ParseStamp(string(row[end]), c.authors), written: true}
+			by := db.ParseStamp(string(row[end]), c.authors)
+			do(write{version: version{key: keyOf(row[1:end]), value: row[0], by: by}, after: true})
 		}
-		do(all)
 		return nil
 	})
 }
@@ -76,8 +87,6 @@ func (r *Run) replace(ctx context.Context, c *columnCopy, all []replacement, con
 	if len(all) == 0 {
 		return 0, nil
 	}
-	key := schema.KeyNames(c.table.Keys[0].Columns)
-	columns := append(slices.Clone(key), c.Name)
 	var rows db.Rows
 	var saved []gate.Saved
 	for _, v := range all {
@@ -85,10 +94,9 @@ func (r *Run) replace(ctx context.Context, c *columnCopy, all []replacement, con
 		if !v.keep {
 			continue
 		}
-		saved = append(saved, gate.Saved{
-			Table: c.table.Name, KeyColumns: key, Key: v.key, Node: c.node, Fate: gate.Overwritten, Reason: reason, Author: v.by.Author, At: v.by.Time(),
-			Columns: columns, Values: append(v.key.Values(), v.value), SavedAt: time.Now(), Compared: columns, Stands: schema.Digest(append(v.key.Values(), v.with)),
-		})
+		s := c.saved(v.version, gate.Overwritten, reason)
+		s.Compared, s.Stands = s.Columns, schema.Digest(append(v.key.Values(), v.with))
+		saved = append(saved, s)
 	}
 	// These rows do not count towards the size limit of a repair: a conversion changes all rows, and stopping for approval would
 	// leave it half done.
@@ -102,4 +110,14 @@ func (r *Run) replace(ctx context.Context, c *columnCopy, all []replacement, con
 	}
 	still := fmt.Sprintf("%s AND t.%s::text IS NOT DISTINCT FROM v.was::%s::text", condition, schema.QuoteIdent(c.Name), c.Type)
 	return c.write(ctx, c.update(rows, still, "was"))
+}
+
+// saved returns a value with its key, for saving.
+func (c *columnCopy) saved(v *version, fate gate.Fate, reason string) gate.Saved {
+	key := schema.KeyNames(c.table.Keys[0].Columns)
+	return gate.Saved{
+		Table: c.table.Name, KeyColumns: key, Key: v.key, Node: c.node, Fate: fate, Reason: reason,
+		Author: v.by.Author, At: v.by.Time(), SavedAt: time.Now(),
+		Columns: append(slices.Clone(key), c.Name), Values: append(v.key.Values(), v.value),
+	}
 }

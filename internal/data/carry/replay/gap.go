@@ -65,6 +65,8 @@ type Gap struct {
 	// Dropping lists the tables and columns that the origin still has but is about to drop. If the target has already dropped
 	// one, a backlog skips the changes to it.
 	Dropping []Dropping
+	// Converted lists the columns that the origin has converted since some of its changes.
+	Converted []Converted
 	// Repeats is set if the source's engine applies its last transactions a second time after a crash. A repeated origin LSN is
 	// then harmless, unless it comes with a newer commit timestamp, which means that the origin has reused it.
 	Repeats bool

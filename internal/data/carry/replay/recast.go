@@ -33,6 +33,8 @@ WHERE w.was <> y.oid OR e.oid IS NOT NULL`
 type retyped struct {
 	// casts holds SQL cast expressions. strict holds the current types that may reject an old value.
 	casts, strict map[int]string
+	// converted has Converted.At for the columns that both nodes have converted.
+	converted map[int]int64
 	// valid caches whether such a type accepts a value. For an enum, that saves a round trip for each row.
 	valid map[typedText]bool
 	// table and key are the table's definition and key on the origin. They are nil unless values may have
@@ -69,10 +71,13 @@ func (l *backlogPass) presentChange(ctx context.Context, b *apply.Table, m *wal.
 	r, known := l.retyped.Of(m.Rel)
 	if !known {
 		*r, err = readRetyped(ctx, l.reshaper.conn, b, m.Rel)
+		if err == nil {
+			r.converted, err = l.readConverted(ctx, b, m.Rel)
+		}
 	}
 	m = l.reshaper.widened(m)
 	invalid := l.invalid[b.Rel.Table]
-	takes := len(r.strict)+len(invalid)+len(refusedNulls(b, m.New)) > 0
+	takes := len(r.strict)+len(r.converted)+len(invalid)+len(refusedNulls(b, m.New)) > 0
 	if err == nil && takes && r.table == nil {
 		err = r.readKey(ctx, l.reshaper.conn, b)
 	}
@@ -158,7 +163,7 @@ func datumOf(text []byte) wal.Datum {
 // USING CASE ('paid' is not an integer), RENAME VALUE or SET NOT NULL. The parameter invalid holds the keys of the rows that a
 // CHECK or NOT NULL constraint on the target has rejected; in such a row, all non-key values are replaced. The node that
 // committed the change has converted its own rows by now, so the new values are read from there. If that node no longer has the
-// row, an UPDATE leaves these columns unchanged and an INSERT is skipped.
+// row, an UPDATE leaves these columns unchanged and an INSERT is skipped. Stale values are read from there too.
 func (r *retyped) takeRefused(ctx context.Context, on *reshaper, b *apply.Table, m *wal.Change, invalid map[string]bool) (*wal.Change, error) {
 	if r.key == nil || m.New == nil {
 		return m, nil
@@ -170,21 +175,25 @@ func (r *retyped) takeRefused(ctx context.Context, on *reshaper, b *apply.Table,
 		refused = nonKeyColumns(b)
 	}
 	refused = slices.DeleteFunc(refused, func(at int) bool { return !slices.Contains(r.table.Stored(), b.Rel.Columns[at].Name) })
-	if err != nil || !keyed || len(refused) == 0 {
+	taken := slices.Concat(refused, r.stale(m))
+	if err != nil || !keyed || len(taken) == 0 {
 		return m, err
 	}
-	var names []string
 	for _, at := range refused {
-		names, m.New[at] = append(names, b.Rel.Columns[at].Name), wal.Datum{Kind: wal.DatumUnchanged}
+		m.New[at] = wal.Datum{Kind: wal.DatumUnchanged}
+	}
+	var names []string
+	for _, at := range taken {
+		names = append(names, b.Rel.Columns[at].Name)
 	}
 	found := false
 	err = schema.ReadRows(ctx, on.conn, r.table, r.key, []keyset.Key{key}, names, func(_ int, _ string, values [][]byte) error {
-		for i, at := range refused {
+		for i, at := range taken {
 			m.New[at], found = datumOf(values[i]), true
 		}
 		return nil
 	})
-	if !found && m.Kind == wal.MsgInsert {
+	if !found && len(refused) > 0 && m.Kind == wal.MsgInsert {
 		return nil, err
 	}
 	return m, err

@@ -1,6 +1,6 @@
 -- With clients on several nodes, a node takes writes in the old shape until a statement reaches it. There the statement converts them
 -- like all other rows, but the other nodes get them as they were written. So the author says what its statement means for such late
--- rows, and each node that makes it leaves marks. The agents take it from there: see late.go in the package deploy.
+-- rows, and each node that makes it leaves marks. The agents take it from there: see late.go in the package schemachange.
 
 -- What this node's migrations have lately done to a column: added it, updated it, or vacated its name.
 CREATE UNLOGGED TABLE IF NOT EXISTS healer_ddl.recent (
@@ -15,7 +15,9 @@ CREATE OR REPLACE FUNCTION healer_ddl.node_name() RETURNS text LANGUAGE sql STAB
 $$;
 
 -- The author of a statement, its transaction, and how far each of its subscriptions had got: what comes after that is late.
+-- What came before must precede the statement everywhere, also on a node that returns and reads its links at different speeds.
 CREATE OR REPLACE FUNCTION healer_ddl.horizon() RETURNS jsonb LANGUAGE sql AS $$
+	SELECT healer_ddl.come_after(NULL) WHERE healer_ddl.all_write() AND NOT healer_ddl.withheld();
 	SELECT jsonb_build_object('author', healer_ddl.node_name(), 'xid', pg_current_xact_id()::xid::text, 'seen', (
 		SELECT string_agg(format('%s=%s', s.id, o.remote_lsn - '0/0'), ' ') FROM healer_ddl.subscriptions() s JOIN pg_replication_origin_status o ON o.external_id = 'pg_' || s.id))
 	WHERE healer_ddl.all_write()
