@@ -9,9 +9,9 @@ func TestTablesThatAStatementLocks(t *testing.T) {
 		CREATE DOMAIN moods AS mood[]; CREATE TABLE t (id int, m moods); CREATE TABLE s."A, b" (id int);
 		CREATE TABLE whole (id int) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF whole DEFAULT; RESET ROLE`)
 	for sql, want := range map[string]string{
-		`ALTER TABLE t ALTER id TYPE bigint`:                                       "t exclusive",
-		`alter table if exists only s . "A, b" alter column"id"set data type text`: "A, b exclusive",
-		`ALTER TABLE t /* */ RENAME id TO x`:                                       "t exclusive",
+		`ALTER TABLE t ALTER id TYPE bigint`:                                       "t discard",
+		`alter table if exists only s . "A, b" alter column"id"set data type text`: "A, b discard",
+		`ALTER TABLE t /* */ RENAME id TO x`:                                       "t discard",
 		`ALTER TABLE t RENAME TO u`:                                                "t discard",
 		`ALTER TABLE t ADD x int,DROP id`:                                          "t discard",
 		`ALTER TABLE t DROP CONSTRAINT c`:                                          "t exclusive",

@@ -17,6 +17,9 @@ import (
 // which also ends a deadlock that no single server sees. Each further turn is twice as long.
 const firstTurn = 2 * time.Second
 
+// perGate is added to a turn for the login of each gate.
+const perGate = 200 * time.Millisecond
+
 var (
 	errWithdrawn = errors.New("the request is withdrawn")
 	// errAgain ends a turn.
@@ -76,7 +79,7 @@ func (m *migration) takeTurn(ctx context.Context, tables []table, limit time.Dur
 		return err
 	}
 	gated := fitting(tables, m.room)
-	t.deadline = time.Now().Add(limit)
+	t.deadline = time.Now().Add(limit + time.Duration(len(gated))*perGate)
 	if err := t.await(ctx, func() string { return t.close(ctx, gated) }); err != nil {
 		return err
 	}

@@ -179,3 +179,35 @@ func TestLargeMigrationOfPartitions(t *testing.T) {
 	l.becomes(prices, "500")
 	l.becomes("SELECT sum(price) FROM split", "-15")
 }
+
+func TestMigrationWhoseSnapshotLacksRowsMayNotReadThem(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	stop := l.sell("item")
+	m := l.client("n1").must("SET default_transaction_isolation = 'repeatable read'")
+	m.fails("needs the isolation level", "SELECT healer_ddl.lock_table('item')")
+	l.Mesh.Link("n2", "n1").Delay(300 * time.Millisecond)
+	l.client("n2").must("UPDATE item SET price = 5 WHERE id = 2")
+	m.fails("after the migration's snapshot", "ALTER TABLE item RENAME TO old; CREATE TABLE item AS TABLE old")
+	m.fails("40P01", "BEGIN ISOLATION LEVEL READ COMMITTED", "UPDATE item SET price = 500 WHERE id > 3",
+		"ALTER TABLE item RENAME price TO cents")
+	m.must(toCents + ", ADD CHECK (price > 0), ALTER sold SET NOT NULL")
+	m.must("BEGIN ISOLATION LEVEL READ COMMITTED", "SELECT healer_ddl.lock_table('item')",
+		"UPDATE item SET price = price + 1", "COMMIT")
+	stop()
+	l.becomes(prices, "501")
+}
+
+func TestKeyIsConvertedBesideWritersOfItsChildren(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	stop := l.sell("other", "item")
+	l.client("n1").must("ALTER TABLE other ADD FOREIGN KEY (id) REFERENCES item",
+		"BEGIN", "SELECT healer_ddl.lock_table('other')", "ALTER TABLE item ALTER id TYPE bigint", "COMMIT")
+	stop()
+	m := l.client("n1").must("BEGIN", "ALTER TABLE item ALTER id TYPE numeric")
+	l.client("n2").fails("lock timeout", "SET lock_timeout = '50ms'", "TABLE other")
+	m.must("COMMIT")
+}

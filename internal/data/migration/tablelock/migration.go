@@ -102,6 +102,7 @@ func (m *migration) serve(ctx context.Context) error {
 	if !errors.Is(err, errWithdrawn) {
 		return err
 	}
+	m.say("noted")
 	if requested[0].Optional {
 		return nil
 	}

@@ -42,20 +42,27 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.need_of_actions(s healer_ddl.statement, actions text) RETURNS text
 LANGUAGE sql STABLE AS $$
 	SELECT CASE
-		WHEN actions ~* '(^|,) ?drop (?!constraint\M)|^rename to\M' THEN 'discard'
+		WHEN actions ~* '(^|,) ?((drop|rename) (?!constraint\M)|alter (column )?\S+ (set data )?type\M)' THEN 'discard'
 		WHEN actions ~* '^add (constraint \S+ )?foreign key\M([^,(]|\([^)]*\))*$' THEN 'share'
-		WHEN actions ~* '(^|,) ?(drop|rename (?!constraint\M)\S+|alter (column )?\S+ (set data )?type)\M'
-			OR actions ~* '^(set schema|set unlogged|detach partition)\M|\m(set|drop) expression\M'
+		WHEN actions ~* '(^|,) ?(drop|set schema|set unlogged|detach partition)\M|\m(set|drop) expression\M'
 			OR actions ~* '\m(not null|check|unique|primary key|references|(as|replica) identity)\M|\mexclude ?(\(|using\M)'
 			OR actions ~* '\madd (column )?(if not exists )?(?!column )\S+ (small|big)?serial\d?\M'
 			OR actions ~* '\madd\M.*\mdefault\M' AND healer_ddl.may_vary(s) THEN 'exclusive'
 		WHEN actions ~* '^(add|alter|enable|disable)\M' THEN 'precaution' END
 $$;
 
+-- The tables at the other end of those foreign keys that a statement drops or makes anew, to judge by the names in it.
+CREATE OR REPLACE FUNCTION healer_ddl.linked_tables(rel oid, code text) RETURNS SETOF oid LANGUAGE sql STABLE AS $$
+	SELECT CASE rel WHEN conrelid THEN confrelid ELSE conrelid END FROM pg_constraint
+	JOIN pg_attribute ON attrelid = rel AND attnum = ANY (CASE rel WHEN conrelid THEN conkey ELSE confkey END)
+	WHERE contype = 'f' AND conparentid = 0 AND rel IN (conrelid, confrelid) AND code ~* '\m(type|drop)\M'
+		AND (code ~* '^drop' OR ARRAY[lower(attname), lower(conname)] && regexp_split_to_array(lower(code), '\W+'))
+$$;
+
 -- The tables that a statement has to lock. The need is one of:
 --   share: readers may go on, as they do on one server;
 --   exclusive: they wait too, because a reader that went on to write would deadlock with the statement;
---   discard: exclusive, and the statement drops values that its transaction may have copied;
+--   discard: exclusive, and the statement discards the old form of rows, which its transaction may have converted;
 --   precaution: none, but the statement keeps other nodes' rows out, so a later one could not wait for them.
 CREATE OR REPLACE FUNCTION healer_ddl.needs_of(s healer_ddl.statement, author jsonb)
 RETURNS TABLE (rel oid, need text) LANGUAGE plpgsql AS $$
@@ -136,24 +143,31 @@ BEGIN
 		statements := ARRAY(SELECT healer_ddl.rest_of_query(s));
 		PERFORM healer_ddl.note('query', statement_timestamp()::text);
 	END IF;
-	PERFORM healer_ddl.note('attempt', (hashtext(concat(author ->> 'role', s.sql)) & 2147483647)::text) WHERE first;
+	PERFORM healer_ddl.note('attempt', (hashtext(concat(author, s.sql)) & 2147483647)::text) WHERE first;
 	SELECT jsonb_object_agg(rel, need ORDER BY need DESC) FILTER (WHERE need <> 'precaution'), -- the strongest comes last
 		jsonb_object_agg(rel, need) FILTER (WHERE need = 'precaution' AND goes_on)
 	INTO needs, precautions FROM (
-		SELECT n.* FROM unnest(statements) one, healer_ddl.needs_of(one, author) n WHERE need IS NOT NULL
+		WITH named AS (SELECT n.*, code FROM unnest(statements) one, healer_ddl.needs_of(one, author) n)
+		SELECT rel, need FROM named WHERE need IS NOT NULL
+		UNION SELECT healer_ddl.linked_tables(rel, code), 'exclusive' FROM named WHERE need IN ('exclusive', 'discard')
 		UNION SELECT relid, 'exclusive' FROM healer_ddl.recent
 		WHERE first AND deed = 'contended' AND content::text = healer_ddl.noted('attempt')
 	) n WHERE healer_ddl.has_other_writers(rel);
 	PERFORM healer_ddl.lock_tables(needs, false), healer_ddl.lock_tables(precautions, true);
+	PERFORM healer_ddl.note('begun', 'on');
 END $$;
 
--- For a migration that reads, writes or locks a table before its first DDL.
+-- LOCK TABLE on all nodes, for a migration that uses a table before its first DDL.
 CREATE OR REPLACE FUNCTION healer_ddl.lock_table(rel regclass) RETURNS void LANGUAGE plpgsql STRICT SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET jit = off AS $$
 BEGIN
 	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND pg_has_role(session_user, relowner, 'MEMBER')) THEN
 		RAISE insufficient_privilege USING MESSAGE = format('must be owner of table %s', rel);
+	ELSIF healer_ddl.keeps_snapshot() THEN
+		RAISE invalid_transaction_state USING MESSAGE = 'healer_ddl.lock_table needs the isolation level READ COMMITTED',
+			DETAIL = 'The snapshot of this transaction lacks the rows that are written until it has the lock.';
 	END IF;
 	PERFORM healer_ddl.lock_tables(jsonb_build_object(rel::oid, 'exclusive'), false)
 	WHERE healer_ddl.takes_locks() AND healer_ddl.has_other_writers(rel);
+	EXECUTE format('LOCK %s', rel);
 END $$;

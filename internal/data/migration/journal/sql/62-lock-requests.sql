@@ -21,6 +21,10 @@ CREATE OR REPLACE FUNCTION healer_ddl.takes_locks() RETURNS boolean LANGUAGE sql
 		AND coalesce(nullif(current_setting('healer.record_ddl', true), ''), 'on')::boolean
 $$;
 
+CREATE OR REPLACE FUNCTION healer_ddl.keeps_snapshot() RETURNS boolean LANGUAGE sql STABLE AS $$
+	SELECT current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
+$$;
+
 -- How the other nodes call a transaction of this one. It fits into an application_name.
 CREATE OR REPLACE FUNCTION healer_ddl.migration_name(id xid) RETURNS text LANGUAGE sql STABLE AS $$
 	SELECT format('%s on %s', id, left(healer_ddl.node_name(), 28))
@@ -50,18 +54,18 @@ CREATE OR REPLACE FUNCTION healer_ddl.explain_answer(words text[]) RETURNS text 
 	SELECT format(CASE words[2]
 		WHEN 'link' THEN 'The changes of %s do not arrive on %s.'
 		WHEN 'busy' THEN 'The changes of %s are still being applied on %s.'
-		WHEN 'used' THEN 'On %s, a transaction that uses the table is still open (process %s; 0 is a prepared one).'
+		WHEN 'used' THEN 'On %s, a transaction that uses the table is still open (process %s).'
 		WHEN 'slow' THEN 'The lock is not yet granted on %s.'
 		WHEN 'down' THEN 'Node %s takes no connection, and is neither fenced nor in maintenance.'
 		WHEN 'gap' THEN 'The recovery of %s has not finished.'
 		WHEN 'rival' THEN 'A migration on %s has the lock.'
 		WHEN 'lost' THEN 'It has ended on %s.'
 		WHEN 'old' THEN 'Node %s has the triggers of an earlier release; run the SQL of healer grants there.'
-		WHEN 'part' THEN 'Each table and partition takes a connection, and the other nodes cannot spare enough.'
-		ELSE 'No Healer agent answers.' END, words[3], words[4])
+		WHEN 'part' THEN 'Some tables or partitions are left out: each takes a connection, and the other nodes cannot spare enough.'
+		ELSE 'No Healer agent answers in time.' END, words[3], coalesce(nullif(words[4], '0'), 'unknown: see pg_prepared_xacts'))
 $$;
 
--- Fails unless the agent still holds what it has granted.
+-- Fails unless the agent still holds what it has granted, or if the transaction has read a table without all its rows.
 CREATE OR REPLACE FUNCTION healer_ddl.check_lock() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	answer record := healer_ddl.agent_answer();
@@ -69,6 +73,11 @@ BEGIN
 	IF answer.words[2] = 'lost' OR healer_ddl.noted('agent') <> coalesce(answer.agent, '') THEN
 		RAISE serialization_failure USING MESSAGE = 'healer: the migration has lost its lock on the other nodes',
 			DETAIL = healer_ddl.explain_answer(answer.words), HINT = 'Run the migration again.';
+	ELSIF EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND mode IN ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock')
+		AND relation = ANY (healer_ddl.noted('overtaken')::oid[]))
+	THEN
+		RAISE serialization_failure USING MESSAGE = 'healer: rows of other nodes have arrived after the migration''s snapshot',
+			HINT = 'Run the migration again, with the isolation level READ COMMITTED.';
 	END IF;
 END $$;
 
@@ -85,14 +94,18 @@ CREATE OR REPLACE FUNCTION healer_ddl.request_lock(needs jsonb, deadline timesta
 LANGUAGE plpgsql SET client_min_messages = error AS $$
 DECLARE
 	request integer := nextval('healer_ddl.requests');
+	ids oid[] := ARRAY(SELECT jsonb_object_keys(needs));
 	began timestamptz := clock_timestamp();
 	looked timestamptz := began;
 	woken timestamptz := '-infinity';
 	answer record;
 	words text[];
 BEGIN
-	EXECUTE (SELECT format('LOCK %s IN SHARE UPDATE EXCLUSIVE MODE', string_agg('ONLY ' || id::oid::regclass, ', '))
-		FROM jsonb_object_keys(needs) id);
+	EXECUTE (SELECT format('LOCK %s IN SHARE UPDATE EXCLUSIVE MODE', string_agg('ONLY ' || id::regclass, ', ')) FROM unnest(ids) id);
+	IF healer_ddl.keeps_snapshot() AND healer_ddl.noted('overtaken')::oid[] @> ids IS NOT TRUE THEN -- so no row arrives unnoticed
+		EXECUTE (SELECT string_agg(format('LOCK %s %s', key::oid::regclass, CASE value WHEN 'share' THEN 'IN SHARE MODE' END), '; ')
+			FROM jsonb_each_text(needs));
+	END IF;
 	deadline := deadline + (clock_timestamp() - began);
 	PERFORM pg_advisory_xact_lock_shared(key::oid::integer,
 		request + CASE value WHEN 'share' THEN 1 WHEN 'precaution' THEN 2 ELSE 0 END) FROM jsonb_each_text(needs);
@@ -123,7 +136,9 @@ END $$;
 -- Repeats a request for as long as it helps to step back, and returns the last answer.
 CREATE OR REPLACE FUNCTION healer_ddl.await_lock(needs jsonb, optional boolean) RETURNS text[] LANGUAGE plpgsql AS $$
 DECLARE
-	timeout interval := CASE WHEN optional THEN '0' ELSE nullif(current_setting('lock_timeout')::interval, '0') END;
+	-- With a lock it waits less, because clients wait too. Its next attempt asks for all tables at once.
+	timeout interval := least(nullif(current_setting('lock_timeout')::interval, '0'),
+		CASE WHEN optional THEN interval '0' WHEN healer_ddl.noted('agent') IS NOT NULL THEN '10 s' END);
 	deadline timestamptz := clock_timestamp() + greatest(coalesce(timeout, '30 s'), '2 s');
 	rival text;
 	words text[];
@@ -136,7 +151,12 @@ BEGIN
 		IF NOT FOUND THEN
 			words := healer_ddl.request_lock(needs, deadline, timeout IS NULL);
 			EXIT WHEN words[2] IS DISTINCT FROM 'yield';
-			PERFORM pg_sleep(0.3);
+			PERFORM healer_ddl.note('overtaken', (healer_ddl.noted('overtaken')::text[] || ARRAY(SELECT jsonb_object_keys(needs)))::text)
+			WHERE healer_ddl.keeps_snapshot();
+			FOR attempt IN 1..10 LOOP -- until the agent has noted the tables for the next attempt
+				PERFORM pg_sleep(0.3);
+				EXIT WHEN (healer_ddl.agent_answer()).words[2] = 'noted';
+			END LOOP;
 			EXIT WHEN healer_ddl.in_the_way();
 		ELSE
 			words := ARRAY['0', 'rival', split_part(rival, ' ', 3)];
@@ -160,9 +180,12 @@ BEGIN
 	needs := needs - (had || tried || '{}');
 	SELECT string_agg(id::oid::regclass::text, ', ') INTO names FROM jsonb_object_keys(needs) id;
 	IF names IS NOT NULL AND healer_ddl.noted('waived') IS NULL THEN
-		-- Rows that arrived after the transaction has copied the table would be lost, so they have to make it fail.
-		FOR rel IN SELECT relation FROM healer_ddl.locks() WHERE pid = pg_backend_pid() AND needs ->> relation::text = 'discard' LOOP
-			EXECUTE format('LOCK %s IN SHARE MODE', rel);
+		-- Rows that arrived after the transaction has copied or updated the table would miss that, so they have to make it fail.
+		FOR rel IN SELECT relation FROM healer_ddl.locks() WHERE pid = pg_backend_pid() AND needs ->> relation::text = 'discard'
+			AND EXISTS (SELECT FROM pg_locks JOIN pg_class c ON c.oid = relation WHERE pid = pg_backend_pid() AND relkind = 'r'
+				AND mode ~ '^(Row|Access)Exclusive' AND c.oid >= 16384 AND relnamespace <> 'healer_ddl'::regnamespace)
+		LOOP
+			EXECUTE format('LOCK %s', rel);
 		END LOOP;
 		words := healer_ddl.await_lock(needs, optional);
 		IF words[2] IN ('held', 'part') THEN
@@ -191,8 +214,8 @@ BEGIN
 	ELSIF words[2] = 'yield' THEN
 		RAISE deadlock_detected USING MESSAGE = failure,
 			DETAIL = 'Changes of another node wait for this transaction, which has already used their table.',
-			HINT = 'Run the migration again: it then takes the lock at its first DDL. '
-				'If it uses the table before that, begin it with SELECT healer_ddl.lock_table(''name'').';
+			HINT = CASE WHEN healer_ddl.noted('begun') IS NULL THEN 'Begin the transaction with SELECT healer_ddl.lock_table(''its name'').'
+				ELSE 'Run the migration again: it then takes the lock at its first DDL.' END;
 	ELSE
 		RAISE lock_not_available USING MESSAGE = failure, DETAIL = healer_ddl.explain_answer(words),
 			HINT = 'Run the migration again when that has passed; see healer status.';

@@ -33,17 +33,18 @@ CREATE OR REPLACE FUNCTION healer_ddl.take_pass() RETURNS void LANGUAGE sql AS $
 $$;
 
 -- kept says that the gatekeeper holds the table, and taken that the migration's own transaction does.
-CREATE OR REPLACE FUNCTION healer_ddl.gates()
+CREATE OR REPLACE FUNCTION healer_ddl.gates(just integer DEFAULT NULL)
 RETURNS TABLE (pid integer, migration text, rel oid, closed boolean, kept boolean, taken boolean) LANGUAGE plpgsql AS $$
 BEGIN
-	RETURN QUERY WITH l AS MATERIALIZED (SELECT * FROM pg_locks WHERE locktype = 'advisory' OR relation >= 16384)
+	RETURN QUERY WITH l AS MATERIALIZED (SELECT * FROM pg_locks WHERE locktype = 'advisory' OR relation >= 16384),
+		keepers AS MATERIALIZED (SELECT * FROM healer_ddl.agent_sessions('healer: gatekeeper '))
 	SELECT g.pid, g.rest, own.classid,
 		EXISTS (SELECT FROM l WHERE l.pid = g.pid AND relation = own.classid AND NOT granted),
-		EXISTS (SELECT FROM l WHERE relation = own.classid AND l.pid IN (
-			SELECT k.pid FROM healer_ddl.agent_sessions('healer: gatekeeper ') k WHERE k.rest = g.rest)),
+		EXISTS (SELECT FROM l WHERE relation = own.classid AND l.pid IN (SELECT k.pid FROM keepers k WHERE k.rest = g.rest)),
 		EXISTS (SELECT FROM l WHERE relation = own.classid AND granted AND mode ~ '^(Share(RowExclusive)?|AccessExclusive)Lock'
 			AND l.pid IN (SELECT m.pid FROM l m WHERE (m.classid, m.objid) = (hashtext(g.rest)::oid, 0)))
-	FROM healer_ddl.agent_sessions('healer: gate ') g JOIN l own ON own.pid = g.pid AND own.locktype = 'advisory';
+	FROM healer_ddl.agent_sessions('healer: gate ') g JOIN l own ON own.pid = g.pid AND own.locktype = 'advisory'
+	WHERE g.pid = just IS NOT FALSE;
 END $$;
 
 -- Some sessions, and all for which they wait, up to those that queue behind a gate.
@@ -70,9 +71,9 @@ BEGIN
 	END IF;
 	PERFORM set_config('application_name', 'healer: gate ' || migration, true);
 	PERFORM pg_advisory_xact_lock_shared(rel::oid::integer, -pg_backend_pid());
-	FOR attempt IN 1..100 LOOP
-		PERFORM pg_sleep(0.01), pg_stat_clear_snapshot();
-		CONTINUE WHEN NOT EXISTS (SELECT FROM healer_ddl.gates() WHERE pid = pg_backend_pid() AND (kept OR taken));
+	FOR attempt IN 1..30 LOOP
+		PERFORM pg_sleep(0.01 * attempt), pg_stat_clear_snapshot();
+		CONTINUE WHEN NOT EXISTS (SELECT FROM healer_ddl.gates(pg_backend_pid()) WHERE kept OR taken);
 		EXECUTE format('LOCK ONLY %s IN %s EXCLUSIVE MODE', rel, CASE WHEN NOT readable THEN 'ACCESS' END);
 		-- This commits ahead of the clients, so their new rows overtake the migration nowhere, not even on a fenced node.
 		PERFORM healer_ddl.come_after(NULL) WHERE NOT readable;
