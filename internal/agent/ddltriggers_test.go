@@ -61,12 +61,14 @@ func TestStatusIsNotHealthyWhileALateRowDiffers(t *testing.T) {
 	t.Parallel()
 	c := newRecording(t, nil)
 	c.statusHas()
+	c.stopAll() // so that the migration takes no lock
 	c.Must(c.Mesh.Follow(t.Context(), "n2", "n1", false))
 	c.Exec("n1", "ALTER TABLE items ADD token uuid NOT NULL DEFAULT gen_random_uuid()")
 	c.Exec("n2", "INSERT INTO items (id) VALUES (99)")
 	c.Must(c.Mesh.Follow(t.Context(), "n2", "n1", true))
 	const token = "SELECT to_jsonb(items) ->> 'token' FROM items WHERE id = 99"
 	c.selects("SELECT ("+token+") IS NOT NULL", "true")
+	c.startAll()
 	c.statusHas()
 	if want := c.Text("n1", token); c.Text("n2", token) != want || c.Text("n3", token) != want {
 		t.Error("the late row differs under a healthy status")
