@@ -91,23 +91,26 @@ BEGIN
 END $$;
 
 -- Whether whoever applies a subscription's transactions waits for a lock of this session, perhaps behind others.
+-- A migration's gates wait for it too, and would open if it stepped back for them, or for those in their queue.
 CREATE OR REPLACE FUNCTION healer_ddl.holds_up(sub oid) RETURNS boolean LANGUAGE sql AS $$
 	WITH RECURSIVE waiting(pid) AS (
 		SELECT pid FROM pg_stat_activity WHERE wait_event_type = 'Lock'
 			AND (pid IN (SELECT pid FROM pg_stat_subscription WHERE subid = sub)
 				OR starts_with(application_name, 'healer') AND NOT (SELECT subenabled FROM pg_subscription WHERE oid = sub))
+			AND (pid IN (SELECT pid FROM healer_ddl.appliers()) OR NOT EXISTS (SELECT FROM healer_ddl.gates() WHERE taken))
 		UNION SELECT unnest(pg_blocking_pids(pid)) FROM waiting)
 	SELECT pg_backend_pid() IN (TABLE waiting)
 $$;
 
 -- How long this session may wait for a subscription. Nobody waits for a link
--- that Healer relays, or holds for a migration or a new primary, because those plans wait for the other links. Nor
+-- that Healer relays, or holds for a new primary, because those plans wait for the other links. Nor
 -- does a plan wait for a disabled subscription, which it may be going to apply itself, unless that is being healed: such
 -- links are applied side by side.
 CREATE OR REPLACE FUNCTION healer_ddl.patience(sub oid) RETURNS interval LANGUAGE sql AS $$
 	SELECT CASE
 		WHEN EXISTS (SELECT FROM pg_replication_origin
-			WHERE starts_with(roname, format('healer:link:%s:%s:', current_database(), sub)) AND roname !~ ':duplicate_key:[^:]*$')
+			WHERE starts_with(roname, format('healer:link:%s:%s:', current_database(), sub))
+				AND roname !~ ':(duplicate_key|schema_mismatch):[^:]*$')
 		THEN interval '0'
 		WHEN healer_ddl.in_worker() THEN '30 s'
 		WHEN (SELECT subenabled FROM pg_subscription WHERE oid = sub)
