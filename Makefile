@@ -273,7 +273,7 @@ bench-writers: build postgres ## Measure clients on all nodes, without agents an
 	go run ./internal/lab/bench/writers $(ARGS)
 
 .PHONY: bench-ddl
-bench-ddl: build postgres ## Time recorded schema changes, and what the event triggers cost temporary tables: ARGS="-tables 10 -runs 1" for a quick look
+bench-ddl: build postgres ## Time recorded schema changes, their lock on all nodes, and what the event triggers cost temporary tables: ARGS="-tables 10 -runs 1" for a quick look
 	go run ./internal/lab/bench/ddl $(ARGS)
 
 .PHONY: bench-verify
