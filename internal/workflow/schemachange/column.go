@@ -73,6 +73,12 @@ type markedColumn struct {
 	byDefault string
 	// exactType is Type with its modifier.
 	exactType string
+	// first is set for a backfill. It is the column's initial value, as SQL. Rows that keep this value on the origin are not
+	// staged.
+	first string
+	// finalAfterFill is set if replication does the rest once the staged values are written, so the column need not be compared
+	// afterwards.
+	finalAfterFill bool
 }
 
 // columnSQL describes column $2 of table $1.

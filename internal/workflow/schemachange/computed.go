@@ -23,6 +23,8 @@ type computedColumn struct {
 	// are empty if the table has no key.
 	helper string
 	key    []schema.KeyColumn
+	// backfill is set if the values come from UPDATEs that have yet to be replicated.
+	backfill bool
 	// meaning is set if rows written under the old table definition have values with a different meaning under this column's
 	// name.
 	meaning *meaning
@@ -31,13 +33,17 @@ type computedColumn struct {
 }
 
 // filled reports whether the change adds a column whose values must be copied into the existing rows.
-func (c *computedColumn) filled() bool { return c.Op == ddl.Create && c.FromOrigin }
+func (c *computedColumn) filled() bool { return c.Op == ddl.Create && c.FromOrigin || c.backfill }
 
 // computed finds the computed columns among the changes. If the origin itself got a column from Healer, it did not rewrite the
 // table, so its mark (the record of the unfinished change on its server) is used as evidence instead.
 func (r *Run) computed(ctx context.Context, node string, changes []ddl.Change) (out []*computedColumn, _ error) {
 	origin := r.Servers[r.Work.Origin]
 	marks, err := agreed.Marks(ctx, origin)
+	if err != nil {
+		return nil, err
+	}
+	backfills, err := r.backfills(ctx, changes)
 	if err != nil {
 		return nil, err
 	}
@@ -54,8 +60,8 @@ func (r *Run) computed(ctx context.Context, node string, changes []ddl.Change) (
 				return nil, err
 			}
 		}
-		column := &computedColumn{Change: c, meaning: meanings[i]}
-		if c.FromOrigin || c.Varies || column.meaning != nil {
+		column := &computedColumn{Change: c, backfill: !c.FromOrigin && backfills[i], meaning: meanings[i]}
+		if c.FromOrigin || c.Varies || column.backfill || column.meaning != nil {
 			out = append(out, column)
 		}
 	}
@@ -81,6 +87,7 @@ func (r *Run) prepareMark(ctx context.Context, conn *pgconn.PgConn, node string,
 	}
 	column, _ := tab.Column(c.To.Name)
 	sameKey := len(tab.Keys) > 0 && slices.EqualFunc(tab.Keys[0].Columns, c.key, func(a, b schema.KeyColumn) bool { return a.Name == b.Name })
+	c.backfill = c.backfill && sameKey // otherwise rely on the replicated UPDATEs
 	switch {
 	case c.filled() && !sameKey && db.IsTrue(got[0][2]):
 		return m, &topology.Fault{

@@ -42,6 +42,10 @@ func (r *Run) stage(ctx context.Context, node string, nth int, c *computedColumn
 	}
 	create := fmt.Sprintf(`CREATE SCHEMA %s; CREATE UNLOGGED TABLE %[1]s.staged (value text, %s text COLLATE "C")`, c.helper, strings.Join(keys, ` text COLLATE "C", `))
 	values := selectValues(tab, c.To.Name)
+	if c.backfill { // stored as comments, which survive the run and a crash
+		create += fmt.Sprintf("; COMMENT ON TABLE %s.staged IS %s; COMMENT ON COLUMN %[1]s.staged.value IS 'varies: %[3]t'", c.helper, db.QuoteLiteral(firstValue(c.Change)), c.Varies)
+		values += " WHERE " + writtenSince(c.Change)
+	}
 	return r.transact(ctx, node, func(conn *pgconn.PgConn) error {
 		if err := conn.Exec(ctx, create).Close(); err != nil {
 			return err
@@ -80,10 +84,28 @@ func helperOf(m mark.Schema) string { return fmt.Sprint(catalog.FillHelper, m.Ta
 // unfilled is the SQL condition that a row has not received its value yet.
 func (c *markedColumn) unfilled(row string) string {
 	column := row + "." + schema.QuoteIdent(c.Name)
-	if c.identity {
+	switch {
+	case c.identity:
 		return column + " = 0"
+	case c.beginsWithConstant():
+		return fmt.Sprintf("%s::text = %s::%s::text", column, c.first, c.Type)
 	}
 	return "num_nulls(" + column + ") > 0"
+}
+
+func (c *markedColumn) beginsWithConstant() bool { return c.first != "" && c.first != "NULL" }
+
+// readHelper finds out whether the column's helper table is for a backfill. If so, rows that are not staged are left unchanged.
+func (c *markedColumn) readHelper(ctx context.Context, helper string) error {
+	got, err := db.Query(ctx, c.to, `SELECT obj_description($1::regclass, 'pg_class'), col_description($1::regclass, 1) = 'varies: false'`, []byte(helper+".staged"))
+	if err != nil {
+		return postgres.Wrap(c.node, err)
+	}
+	c.first = string(got[0][0])
+	if c.first != "" {
+		c.byDefault, c.finalAfterFill = "", db.IsTrue(got[0][1])
+	}
+	return nil
 }
 
 // addFillTriggers adds the triggers, in the transaction that added the column.
@@ -95,6 +117,9 @@ func (r *Run) addFillTriggers(ctx context.Context, conn *pgconn.PgConn, node str
 	helper := helperOf(m)
 	if err := conn.Exec(ctx, fmt.Sprintf("ALTER SCHEMA %s RENAME TO %s; GRANT USAGE, CREATE ON SCHEMA %[2]s TO %[3]s; GRANT SELECT, UPDATE ON %[2]s.staged TO %[3]s",
 		column.helper, helper, schema.QuoteIdent(c.owner.Role))).Close(); err != nil {
+		return err
+	}
+	if err := c.readHelper(ctx, helper); err != nil {
 		return err
 	}
 	if _, err := owner.Run(ctx, conn, c.owner.Role, c.triggers(helper, column.To.Settings[catalog.NotNull] != "")...); err != nil {
@@ -114,7 +139,7 @@ func (c *markedColumn) triggers(helper string, required bool) []string {
 		body += "ELSE NEW." + name + " := " + c.byDefault + "; "
 	}
 	body += "END IF; RETURN NEW; END"
-	if required {
+	if required && !c.beginsWithConstant() {
 		return c.trigger(helper, "fill", c.unfilled("NEW"), body)
 	}
 	// This trigger also fires in Healer's sessions. Its condition may call a cast of the owner, so it must be inside the SECURITY
@@ -167,8 +192,8 @@ func (r *Run) fill(ctx context.Context, node string) error {
 		return err
 	}
 	for _, helper := range helpers {
-		if i := slices.IndexFunc(marks, func(m mark.Schema) bool { return helperOf(m) == helper }); i >= 0 {
-			if err := r.fillColumn(ctx, node, marks[i]); err != nil {
+		if own := slices.DeleteFunc(slices.Clone(marks), func(m mark.Schema) bool { return helperOf(m) != helper }); len(own) > 0 {
+			if err := r.fillColumn(ctx, node, own); err != nil {
 				return err
 			}
 		}
@@ -179,19 +204,27 @@ func (r *Run) fill(ctx context.Context, node string) error {
 	return nil
 }
 
-func (r *Run) fillColumn(ctx context.Context, node string, m mark.Schema) error {
+// fillColumn fills one column. marks are the server's records that the column's change is unfinished, one for each peer.
+func (r *Run) fillColumn(ctx context.Context, node string, marks []mark.Schema) error {
+	m := marks[0]
 	c, err := r.openColumn(ctx, node, m)
 	if err != nil || c == nil {
 		return err
 	}
 	defer postgres.Hangup(c.to)
+	if err := c.readHelper(ctx, helperOf(m)); err != nil {
+		return err
+	}
 	staged := helperOf(m) + ".staged"
 	due := fmt.Sprintf("%s AND EXISTS (SELECT FROM %s s WHERE %s AND s.value IS NOT DISTINCT FROM v.value)", c.unfilled("t"), staged, c.isStaged("t"))
-	if err := r.fetch(ctx, node, "SELECT * FROM "+staged+" WHERE value IS NOT NULL", func(rows db.Rows) error {
+	if err := r.fetch(ctx, node, fmt.Sprintf("SELECT * FROM %s WHERE value IS NOT NULL OR %t", staged, c.beginsWithConstant()), func(rows db.Rows) error {
 		_, err := c.write(ctx, c.update(rows, due))
 		return err
 	}); err != nil {
 		return err
+	}
+	if c.finalAfterFill && m.Meaning == (mark.Meaning{}) {
+		return r.forget(ctx, node, marks)
 	}
 	if c.byDefault == "" {
 		return nil

@@ -59,7 +59,7 @@ func TestFillKeepsWhatWasSetBack(t *testing.T) {
 	l := newLab(t, localpg.Options{Schema: []string{`CREATE TABLE jobs (id int PRIMARY KEY, v text,
 		CONSTRAINT stalled CHECK (current_setting('application_name') NOT LIKE 'healer%' OR pg_try_advisory_xact_lock_shared(7)));
 		INSERT INTO jobs SELECT generate_series(1, 4)`}})
-	l.Exec("n1", `ALTER TABLE jobs ADD worker text DEFAULT left('w' || random(), 1); UPDATE jobs SET worker = 'w'`)
+	l.Exec("n1", `ALTER TABLE jobs ADD locked bool NOT NULL DEFAULT false, ADD worker text; UPDATE jobs SET locked = true, worker = 'w'`)
 	plans, obs := l.plans()
 	l.Must(l.Mesh.Follow(t.Context(), "n2", "n1", false))
 	stalling := l.client("n2", `SELECT pg_advisory_lock(7)`)
@@ -68,14 +68,14 @@ func TestFillKeepsWhatWasSetBack(t *testing.T) {
 	}
 	l.Must(l.Mesh.Follow(t.Context(), "n2", "n1", true))
 
-	const release = `UPDATE jobs SET worker = NULL WHERE id `
+	const release = `UPDATE jobs SET locked = false, worker = NULL WHERE id `
 	l.Exec("n1", release+`IN (1, 2)`)
 	l.CaughtUp("n1", "n2")
 	l.Exec("n2", release+`= 3; UPDATE jobs SET v = 'later' WHERE id IN (2, 3)`)
 	l.Must(stalling.Exec(t.Context(), `SELECT pg_advisory_unlock(7)`).Close())
 	l.CaughtUp()
 	l.synced()
-	l.all(`TABLE jobs`, "(1,,)(2,later,)(3,later,)(4,,w)")
+	l.all(`TABLE jobs`, "(1,,f,)(2,later,f,)(3,later,f,)(4,,t,w)")
 }
 
 // A row is written all the time, by UPDATEs that do not carry its value.

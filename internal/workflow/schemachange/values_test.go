@@ -4,15 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"healer/executor"
+	"healer/internal/data/migration/agreed"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/workflow/schemachange"
 	"healer/planner"
 	"healer/postgres"
+	"healer/postgres/mark"
 	"healer/topology"
 )
 
@@ -110,6 +113,34 @@ func TestNewNumberedColumns(t *testing.T) {
 	l.all(`SELECT count(DISTINCT s), (SELECT count(DISTINCT n) FROM empty WHERE n > 0) FROM p`, "(5,3)")
 	l.all(`TABLE p`, "")
 	l.all(`TABLE empty`, "")
+}
+
+// The UPDATEs of the migration wait behind a disabled subscription, while clients write on a node that has the columns.
+func TestClientsEraseNoBackfill(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, localpg.Options{Tables: []string{"p"}, Schema: []string{`CREATE TABLE p (id int PRIMARY KEY, v text) PARTITION BY RANGE (id);
+		CREATE TABLE p1 PARTITION OF p DEFAULT; CREATE TABLE own (id int PRIMARY KEY); INSERT INTO own VALUES (1)`}})
+	l.Exec("n1", `INSERT INTO p SELECT generate_series(1, 4)`)
+	l.CaughtUp()
+	l.Exec("n1", `ALTER TABLE p ADD a int, ADD b text DEFAULT 'it''s'; ALTER TABLE p ALTER a SET DEFAULT 5; ALTER TABLE own ADD a int; UPDATE own SET a = 1;
+		UPDATE p SET a = id * 100, b = nullif('b' || id, 'b2') WHERE id < 4`)
+	plans, obs := l.plans()
+	l.Must(l.Mesh.Follow(t.Context(), "n2", "n1", false))
+	l.killAfter(planner.StepSchema, plans[0], obs)
+
+	marks, err := agreed.Marks(t.Context(), l.Servers["n2"])
+	l.Must(err)
+	if slices.ContainsFunc(marks, func(m mark.Schema) bool { return m.Column == 4 }) {
+		t.Errorf("the values of b are to be copied once more: %v", marks)
+	}
+	l.Exec("n2", `UPDATE p SET v = 'meanwhile' WHERE id <> 3`)
+	l.Must(l.Mesh.Follow(t.Context(), "n2", "n1", true))
+	l.synced()
+	l.all(`SELECT id, a, b FROM p`, `(1,100,b1)(2,200,)(3,300,b3)(4,,it's)`)
+	if got := l.Text("n2", `SELECT own::text FROM own`); got != "(1,)" {
+		t.Errorf("a table that is not replicated has %s on n2", got)
+	}
 }
 
 func TestSurvivorPassesValuesOn(t *testing.T) {
