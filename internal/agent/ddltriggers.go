@@ -9,6 +9,7 @@ import (
 
 	"healer/internal/data/migration/journal"
 	"healer/internal/data/migration/tablelock"
+	"healer/internal/primary/election"
 	"healer/internal/workflow/schemachange"
 	"healer/planner"
 	"healer/topology"
@@ -64,7 +65,7 @@ func (d *schemaSync) keepTriggers(ctx context.Context) {
 
 // serveLocks locks tables on the other nodes for the migrations of any node. It does so even during a pause, because it
 // changes nothing, and acts only when a client asks.
-func (d *schemaSync) serveLocks(ctx context.Context) {
+func (d *schemaSync) serveLocks(ctx context.Context, ballots func() election.View) {
 	if !d.cfg.Schema.Triggers || d.onlyPrimaryWrites() {
 		return
 	}
@@ -74,6 +75,7 @@ func (d *schemaSync) serveLocks(ctx context.Context) {
 		Serves: func(node string) bool {
 			return d.observer.orders.policy().Mode != planner.ModeObserve && !slices.Contains(d.observer.lost(), node)
 		},
+		Mixed:       func() bool { return ballots().SomeOutdated },
 		Maintenance: func() []string { return d.observer.orders.policy().Maintenance },
 	}.Run(ctx)
 }

@@ -121,7 +121,7 @@ func (w *work) startJobs(ctx context.Context, o Options) error {
 		w.background.Go(func() { j.observer.facts.schemas.Run(ctx) })
 		w.background.Go(func() { j.schemaSync.run(ctx) })
 		w.background.Go(func() { j.schemaSync.keepTriggers(ctx) })
-		w.background.Go(func() { j.schemaSync.serveLocks(ctx) })
+		w.background.Go(func() { j.schemaSync.serveLocks(ctx, w.role.member.View) })
 		j.successors.start(ctx)
 	}
 	j.comparer.start(ctx)

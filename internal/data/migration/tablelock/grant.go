@@ -28,6 +28,10 @@ var (
 
 // grant locks the tables of the current request, and sets the answer.
 func (m *migration) grant(ctx context.Context, requested []table) error {
+	if m.Mixed() {
+		m.say("mixed")
+		return nil
+	}
 	tables, err := withParts(ctx, m.origin.session, requested)
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -38,13 +39,14 @@ const (
 // lab has three writers and the service of n1's agent. Neither Healer nor the application is a superuser.
 type lab struct {
 	pgtest.Lab
-	mesh journal.Mesh
-	stop func()
+	mesh  journal.Mesh
+	stop  func()
+	mixed *atomic.Bool
 }
 
 func newLab(t *testing.T) lab {
 	t.Helper()
-	l := lab{Lab: pgtest.NewLab(t, localpg.Options{
+	l := lab{mixed: new(atomic.Bool), Lab: pgtest.NewLab(t, localpg.Options{
 		Nodes: 3, Links: true, Schema: []string{tables},
 		Conf: map[string]string{"logical_decoding_work_mem": "64kB", "max_connections": "60"},
 	})}
@@ -65,6 +67,7 @@ func newLab(t *testing.T) lab {
 		Self: "n1", Servers: l.mesh.Servers, Log: slog.New(slog.NewTextHandler(t.Output(), nil)),
 		Observation: func() topology.Observation { return topology.Observation{Nodes: l.mesh.Nodes} },
 		Serves:      func(string) bool { return true },
+		Mixed:       l.mixed.Load,
 		Maintenance: func() []string { return nil },
 	}
 	running.Go(func() { service.Run(ctx) })

@@ -211,3 +211,20 @@ func TestKeyIsConvertedBesideWritersOfItsChildren(t *testing.T) {
 	l.client("n2").fails("lock timeout", "SET lock_timeout = '50ms'", "TABLE other")
 	m.must("COMMIT")
 }
+
+func TestMigrationRunsWithAWarningDuringAnUpgrade(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	l.mixed.Store(true)
+	m := l.client("n1").must(toCents)
+	l.mixed.Store(false)
+	l.Exec("n3", "SET healer.record_ddl = off; DROP FUNCTION healer_ddl.steer_gates")
+	m.must(toCents)
+	l.becomes(prices, "50000")
+	for _, want := range []string{"An agent is of an earlier release", "Node n3 has the triggers of an earlier release"} {
+		if said := m.warnings.String(); !strings.Contains(said, want) {
+			t.Errorf("the client is told %q, want %q", said, want)
+		}
+	}
+}

@@ -37,7 +37,9 @@ type Service struct {
 	Serves func(node string) bool
 	// Maintenance returns the nodes that are not waited for while they are down.
 	Maintenance func() []string
-	Log         *slog.Logger
+	// Mixed reports whether some agent is of an earlier release, whose replay could not pass the gates.
+	Mixed func() bool
+	Log   *slog.Logger
 }
 
 // Run serves requests until ctx ends, and then opens its gates.

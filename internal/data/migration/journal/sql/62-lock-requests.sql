@@ -61,6 +61,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.explain_answer(words text[]) RETURNS text 
 		WHEN 'rival' THEN 'A migration on %s has the lock.'
 		WHEN 'lost' THEN 'It has ended on %s.'
 		WHEN 'old' THEN 'Node %s has the triggers of an earlier release; run the SQL of healer grants there.'
+		WHEN 'mixed' THEN 'An agent is of an earlier release.'
 		WHEN 'part' THEN 'Some tables or partitions are left out: each takes a connection, and the other nodes cannot spare enough.'
 		ELSE 'No Healer agent answers in time.' END, words[3], coalesce(nullif(words[4], '0'), 'unknown: see pg_prepared_xacts'))
 $$;
@@ -125,7 +126,7 @@ BEGIN
 			deadline := least(deadline + (clock_timestamp() - looked), began + '1 hour');
 		END IF;
 		looked := clock_timestamp();
-		EXIT WHEN words[2] IN ('none', 'yield', 'idle', 'old', 'lost') OR looked > deadline;
+		EXIT WHEN words[2] IN ('none', 'yield', 'idle', 'old', 'mixed', 'lost') OR looked > deadline;
 		PERFORM pg_sleep(least(extract(epoch FROM looked - began) / 50 + 0.005, 0.05));
 	END LOOP;
 	RAISE SQLSTATE 'HL000';
@@ -207,7 +208,7 @@ DECLARE
 	failure text := format('healer: could not lock %s on all nodes', names);
 BEGIN
 	PERFORM healer_ddl.check_lock();
-	IF words[2] IN ('none', 'old', 'part') THEN
+	IF words[2] IN ('none', 'old', 'mixed', 'part') THEN
 		PERFORM healer_ddl.note('waived', 'on') WHERE words[2] <> 'part';
 		RAISE WARNING '%, so rows that they write meanwhile may have to be checked', failure
 			USING DETAIL = healer_ddl.explain_answer(words);
