@@ -61,12 +61,16 @@ type Run struct {
 
 	// postponed is set if a type change or a new key of the stage that alters tables (Shape) was postponed on some node.
 	postponed atomic.Bool
+
+	sampling sync.Mutex
+	// sampled says which of the origin's new columns are backfilled.
+	sampled map[catalog.ID]bool
 }
 
 // New prepares a run of a schema plan without contacting any server.
 func New(nodes *step.Nodes, links *linkheal.Resolver, o Options) *Run {
 	return &Run{
-		Options: o, nodes: nodes, links: links, reached: map[string]*catalog.Snapshot{}, dropped: map[string]bool{},
+		Options: o, nodes: nodes, links: links, reached: map[string]*catalog.Snapshot{}, dropped: map[string]bool{}, sampled: map[catalog.ID]bool{},
 	}
 }
 
