@@ -57,8 +57,8 @@ type Run struct {
 	delivering sync.Mutex
 	// tailPassed is set, under delivering, once the tail is dealt with for the first reader.
 	tailPassed bool
-	// caughtUp makes only the first reader wait for the node's migrations.
-	caughtUp sync.Once
+	// lagging is set, under delivering, once a reader has waited in vain for the node's migrations.
+	lagging bool
 }
 
 // New makes a Run without contacting any server. The caller must close it.

@@ -30,7 +30,13 @@ func (r *Run) deliverUnsent(ctx context.Context, p planner.Plan, reader string, 
 	if err := r.engine.TakeOverFenced(ctx, reader, sub, fence); err != nil {
 		return executor.Result{}, err
 	}
-	res, err := r.Unsent.Resolve(limited, []linkheal.Stopped{{Pair: engine.Pair{From: p.Node, To: reader}, Subscription: sub.Name}}, o)
+	link := []linkheal.Stopped{{Pair: engine.Pair{From: p.Node, To: reader}, Subscription: sub.Name}}
+	res, err := r.Unsent.Resolve(limited, link, o)
+	if mayBeMigration(err) {
+		if again, failed := r.unsentOptions(limited, p); failed == nil && again.Migrated {
+			res, err = r.Unsent.Resolve(limited, link, again)
+		}
+	}
 	out := executor.Result{Evidence: "mark removed; " + res.Evidence, Conflicts: res.Conflicts}
 	switch {
 	case err == nil || ctx.Err() != nil:
@@ -47,12 +53,20 @@ func (r *Run) deliverUnsent(ctx context.Context, p planner.Plan, reader string, 
 	return out, r.handBack(ctx, p.Node, reader, limited.Err() != nil)
 }
 
-// migrationLimit is how long the unsent transactions wait for their node to apply a conversion that it has missed.
+// mayBeMigration reports whether a migration that has committed meanwhile could explain the error.
+func mayBeMigration(err error) bool {
+	if err == nil || linkheal.Undecided(err) {
+		return false
+	}
+	return topology.ClassOf(err) == topology.Permanent
+}
+
+// migrationLimit is how long the unsent transactions wait for their node to apply a migration that it has missed.
 const migrationLimit = 20 * time.Second
 
 func (r *Run) unsentOptions(ctx context.Context, p planner.Plan) (o linkheal.Options, err error) {
 	if r.Convert != nil {
-		o, err = r.Convert(ctx, p.Node, func() { r.caughtUp.Do(func() { r.catchUp(ctx, p) }) })
+		o, err = r.Convert(ctx, p.Node, func() { r.catchUp(ctx, p) })
 	}
 	o.Nodes, o.CompareLater = r.waitOptions(p).Nodes, true
 	return o, err
@@ -60,6 +74,9 @@ func (r *Run) unsentOptions(ctx context.Context, p planner.Plan) (o linkheal.Opt
 
 // catchUp waits a while for the returned node to apply its readers' transactions.
 func (r *Run) catchUp(ctx context.Context, p planner.Plan) {
+	if r.lagging {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, migrationLimit)
 	defer cancel()
 	var links []engine.Pair
@@ -67,6 +84,7 @@ func (r *Run) catchUp(ctx context.Context, p planner.Plan) {
 		links = append(links, engine.Pair{From: reader, To: p.Node})
 	}
 	if err := r.waiter.Barrier(r.waitOptions(p), links)(ctx); err != nil {
+		r.lagging = true
 		r.Log.Warn("the returned node may lack a migration, so its rows are converted after they have arrived", "error", err)
 	}
 }

@@ -128,6 +128,9 @@ func (r *Run) await(ctx context.Context, links []engine.Pair) <-chan linkResult 
 // or has added to its count in failures. A worker that takes long to fail is restarted at once, so it is never seen to be gone.
 func (r *Run) stopped(ctx context.Context, links []engine.Pair, failing bool, failures map[linkheal.Stopped]int64) (out []linkheal.Stopped, _ error) {
 	now, err := r.nodes.Now(ctx)
+	if err == nil {
+		err = r.checkNobodyReturned(now.Observation())
+	}
 	if err != nil {
 		return nil, err
 	}
