@@ -32,7 +32,9 @@ func (r *Run) catchUp(ctx context.Context, _ string) (executor.Result, error) {
 	if err != nil {
 		return executor.Result{}, err
 	}
-	applied, err := r.deliver(ctx, false)
+	// After a recorded migration clients write on all nodes, and a comparison would keep the links from their workers.
+	recorded := r.Config.Schema.Triggers && len(r.Work.Targets) == 0
+	applied, err := r.deliver(ctx, recorded)
 	return executor.Result{
 		Evidence: fmt.Sprintf("Healer applied %d transactions on behalf of the subscriptions", applied), Figures: map[string]int64{executor.FigureTransactions: applied},
 	}, err

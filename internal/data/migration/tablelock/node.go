@@ -25,6 +25,8 @@ type node struct {
 // nodeState is the result of healer_ddl.steer_gates.
 type nodeState struct {
 	Outdated bool
+	// Healing is set while a plan has taken over a link, and may need to read any table.
+	Healing bool
 	// Free counts the unused connections.
 	Free   int
 	Fences []string

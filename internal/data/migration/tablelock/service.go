@@ -40,11 +40,15 @@ type Service struct {
 	// Mixed reports whether some agent is of an earlier release, whose replay could not pass the gates.
 	Mixed func() bool
 	Log   *slog.Logger
+
+	returns *returns
 }
 
 // Run serves requests until ctx ends, and then opens its gates.
 func (s Service) Run(ctx context.Context) {
 	var all sync.WaitGroup
+	s.returns = &returns{}
+	all.Go(func() { s.returns.watch(ctx, s.Observation) })
 	for name := range s.Servers {
 		l := &listener{Service: s, origin: name}
 		all.Go(func() { l.run(ctx) })

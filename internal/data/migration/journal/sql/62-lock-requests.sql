@@ -58,6 +58,8 @@ CREATE OR REPLACE FUNCTION healer_ddl.explain_answer(words text[]) RETURNS text 
 		WHEN 'slow' THEN 'The lock is not yet granted on %s.'
 		WHEN 'down' THEN 'Node %s takes no connection, and is neither fenced nor in maintenance.'
 		WHEN 'gap' THEN 'The recovery of %s has not finished.'
+		WHEN 'back' THEN 'Node %s is rejoining.'
+		WHEN 'heal' THEN 'A link to %s is being healed.'
 		WHEN 'rival' THEN 'A migration on %s has the lock.'
 		WHEN 'lost' THEN 'It has ended on %s.'
 		WHEN 'old' THEN 'Node %s has the triggers of an earlier release; run the SQL of healer grants there.'
@@ -137,10 +139,12 @@ END $$;
 -- Repeats a request for as long as it helps to step back, and returns the last answer.
 CREATE OR REPLACE FUNCTION healer_ddl.await_lock(needs jsonb, optional boolean) RETURNS text[] LANGUAGE plpgsql AS $$
 DECLARE
-	-- With a lock it waits less, because clients wait too. Its next attempt asks for all tables at once.
-	timeout interval := least(nullif(current_setting('lock_timeout')::interval, '0'),
-		CASE WHEN optional THEN interval '0' WHEN healer_ddl.noted('agent') IS NOT NULL THEN '10 s' END);
-	deadline timestamptz := clock_timestamp() + greatest(coalesce(timeout, '30 s'), '2 s');
+	timeout interval := CASE WHEN optional THEN '0' ELSE nullif(current_setting('lock_timeout')::interval, '0') END;
+	-- With a lock it waits less, because clients and recoveries wait too. Its next attempt asks for all tables at once.
+	holds boolean := EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock' AND needs ? relation::text);
+	granted boolean := healer_ddl.noted('agent') IS NOT NULL;
+	patience interval := least(coalesce(timeout, '30 s'), CASE WHEN holds OR granted THEN interval '5 s' END);
+	deadline timestamptz := clock_timestamp() + greatest(patience, '2 s');
 	rival text;
 	words text[];
 BEGIN
@@ -150,7 +154,7 @@ BEGIN
 		PERFORM pg_stat_clear_snapshot();
 		SELECT migration INTO rival FROM healer_ddl.gates() WHERE needs ? rel::text;
 		IF NOT FOUND THEN
-			words := healer_ddl.request_lock(needs, deadline, timeout IS NULL);
+			words := healer_ddl.request_lock(needs, deadline, timeout IS NULL AND NOT granted);
 			EXIT WHEN words[2] IS DISTINCT FROM 'yield';
 			PERFORM healer_ddl.note('overtaken', (healer_ddl.noted('overtaken')::text[] || ARRAY(SELECT jsonb_object_keys(needs)))::text)
 			WHERE healer_ddl.keeps_snapshot();
@@ -161,7 +165,7 @@ BEGIN
 			EXIT WHEN healer_ddl.in_the_way();
 		ELSE
 			words := ARRAY['0', 'rival', split_part(rival, ' ', 3)];
-			EXIT WHEN healer_ddl.outranks_this_node(rival) AND healer_ddl.noted('agent') IS NOT NULL;
+			EXIT WHEN healer_ddl.outranks_this_node(rival) AND granted;
 			PERFORM pg_sleep(0.05);
 		END IF;
 		EXIT WHEN clock_timestamp() > deadline;

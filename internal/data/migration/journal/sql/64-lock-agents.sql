@@ -68,6 +68,8 @@ BEGIN
 		'free', current_setting('max_connections')::integer
 			- (SELECT count(*) FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend'),
 		'fences', ARRAY(SELECT roname FROM pg_replication_origin WHERE starts_with(roname, 'healer:fence:')),
+		'healing', EXISTS (SELECT FROM pg_replication_origin
+			WHERE starts_with(roname, format('healer:link:%s:', current_database())) AND roname ~ ':(duplicate_key|schema_mismatch):[^:]*$'),
 		'progress', (SELECT jsonb_object_agg(external_id, remote_lsn) FROM pg_replication_origin_status WHERE external_id IS NOT NULL),
 		'working', ARRAY(SELECT roname FROM healer_ddl.appliers() JOIN pg_stat_get_activity(NULL) USING (pid)
 			JOIN pg_replication_origin ON hashtext(roname) = link
