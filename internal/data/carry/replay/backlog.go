@@ -87,7 +87,7 @@ func (l *backlogPass) pass(ctx context.Context, stream *wal.Stream, gap Gap, rep
 	l.replay = newReplay(gap, l.session.Target.Node, l.session.Progress(), l.calls, l.calls.Table)
 	l.report = report
 	if gap.Migrated {
-		l.reshaper = &reshaper{source: wal.NewCatalog(stream, gap.Books.Conn), conn: gap.Books.Conn}
+		l.reshaper = &reshaper{source: wal.NewCatalog(stream, gap.Books.Conn), conn: gap.Books.Conn, postponed: map[string]int{}}
 	}
 	err = l.read(ctx, wal.NewReader(stream), l.take)
 	if err == nil {
@@ -158,6 +158,9 @@ func (l *backlogPass) own(ctx context.Context, m *wal.Change) error {
 		return err
 	}
 	m, err = l.presentChange(ctx, b, m)
+	if err == nil && m != nil {
+		m, err = l.takeFilled(ctx, b, m)
+	}
 	if err != nil || m == nil {
 		return err
 	}

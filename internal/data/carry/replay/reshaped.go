@@ -21,6 +21,8 @@ type reshaper struct {
 	conn   *pgconn.PgConn
 	// added holds, for each relation, the values that the origin's existing rows received in columns that were added later.
 	added wal.PerRelation[wal.Tuple]
+	// postponed counts the rows without a key whose INSERT waits for their next change; see takeFilled.
+	postponed map[string]int
 }
 
 // Dropping names a table that is about to be dropped or, if Column is set, one of its columns.
@@ -149,7 +151,8 @@ func (r *reshaper) readAdded(ctx context.Context, m migration) error {
 	if m.tab == nil {
 		return nil
 	}
-	got, err := db.Query(ctx, r.conn, addedSQL, strconv.AppendUint(nil, uint64(m.rel.ID), 10), strconv.AppendBool(nil, m.rel.Identity != wal.IdentityFull),
+	whole := m.rel.Identity == wal.IdentityFull
+	got, err := db.Query(ctx, r.conn, addedSQL, strconv.AppendUint(nil, uint64(m.rel.ID), 10), strconv.AppendBool(nil, !whole || len(m.tab.Keys) == 0),
 		db.TextArray(r.source.Publications()))
 	if err != nil {
 		return err
@@ -157,14 +160,19 @@ func (r *reshaper) readAdded(ctx context.Context, m migration) error {
 	values, _ := r.added.Of(m.rel)
 	for _, row := range got {
 		name := string(row[0])
-		if _, has := m.tab.Column(name); !has || slices.Contains(m.named.Names(), name) {
+		column, has := m.tab.Column(name)
+		if !has || slices.Contains(m.named.Names(), name) {
+			continue
+		}
+		filled := whole && row[2] == nil
+		if filled && !column.NotNull {
 			continue
 		}
 		var typ int64
 		if err := db.Numbers(row[1:2], &typ); err != nil {
 			return err
 		}
-		m.named.Columns = append(m.named.Columns, wal.RelColumn{Name: name, Type: uint32(typ), Key: m.rel.Identity == wal.IdentityFull}) //nolint:gosec // an OID
+		m.named.Columns = append(m.named.Columns, wal.RelColumn{Name: name, Type: uint32(typ), Key: whole, Filled: filled}) //nolint:gosec // an OID
 		*values = append(*values, datumOf(row[2]))
 	}
 	return nil

@@ -87,7 +87,7 @@ func (b *Binding) chooseRow() bool {
 	}
 	b.Whole, b.Updates = true, b.Rel.Identity == IdentityFull
 	for i, c := range b.Columns {
-		if !c.Generated {
+		if !c.Generated && !b.Rel.Columns[i].Filled {
 			b.Key = append(b.Key, schema.KeyColumn{Name: c.Name, Type: c.Type, EqualityOperator: c.EqualityOperator})
 			b.KeyAt = append(b.KeyAt, i)
 		}

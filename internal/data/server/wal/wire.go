@@ -66,6 +66,8 @@ type RelColumn struct {
 	Type uint32
 	// Dropped is set by a Catalog for a column that no longer exists. Name is then a placeholder that matches no real column.
 	Dropped bool
+	// Filled is set for a column that a migration has added and filled since, so that it identifies no old row.
+	Filled bool
 }
 
 // Names returns the names of the columns.
