@@ -427,6 +427,7 @@ linters:
             - healer/detector
             - healer/internal/data/server/db$
             - healer/internal/data/server/schema$
+            - healer/internal/data/server/repeats$
             - healer/internal/concurrent/parallel
             - healer/internal/primary/term$
             - healer/internal/text/remedy$

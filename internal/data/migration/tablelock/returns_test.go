@@ -21,7 +21,7 @@ func TestOnlyANodeThatHasJustReturnedIsWaitedFor(t *testing.T) {
 			{true, false}, {false, false}, {true, true}, {false, false}, {true, true}, {true, false},
 		} {
 			up.Store(step.up)
-			time.Sleep(rejoinWithin * 2 / 3)
+			<-time.After(rejoinWithin * 2 / 3)
 			if got := r.recent("n3"); got != step.want {
 				t.Errorf("step %d: %v, want %v", i, got, step.want)
 			}
