@@ -20,7 +20,7 @@ const (
 	leaveWithin = 6 * time.Second
 )
 
-// errEnded says that the transaction has ended or has no requests, or that another agent serves it.
+// errEnded says that the transaction has ended, or that another agent serves it.
 var errEnded = errors.New("the migration has ended")
 
 // migration serves the requests of one transaction.

@@ -93,7 +93,12 @@ func (t turn) drain(ctx context.Context) error {
 func (t turn) gap() string {
 	for lost := range t.Servers {
 		progress := func(n *node) topology.LSN { return n.state.Progress[t.link(lost, n.name)] }
-		differs := func(n *node) bool { return n.fences(lost) && progress(n) != progress(t.origin) }
+		differs := func(n *node) bool {
+			if n.fences(lost) {
+				return progress(n) != progress(t.origin)
+			}
+			return progress(n) < progress(t.origin) // the migration could not be applied there before the rest
+		}
 		if t.origin.fences(lost) && slices.ContainsFunc(t.peers, differs) {
 			return "gap " + lost
 		}
