@@ -40,10 +40,9 @@ func Packed(role string) string {
 	return fmt.Sprintf(unpackSQL, Version(), lines.String())
 }
 
-// bare removes the indentation and the comments. The string constants that span lines are all SQL themselves, and no
-// other has two dashes between spaces.
+// bare removes the indentation, and the lines that have only a comment. The string constants that span lines are all SQL themselves.
 func bare(sql string) string {
-	return regexp.MustCompile(`(?m)^\t*(--.*)?\n|^\t+| -- .*`).ReplaceAllString(sql, "")
+	return regexp.MustCompile(`(?m)^\t*(--.*)?\n|^\t+`).ReplaceAllString(sql, "")
 }
 
 // compress is Lempel-Ziv-Welch with codes of 16 bits.

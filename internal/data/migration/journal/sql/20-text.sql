@@ -19,7 +19,8 @@ DECLARE
 	c integer;
 	tag bytea;
 BEGIN
-	IF opening IN (34, 39) THEN -- " and '
+	IF opening IN (34, 39) THEN
+		-- " and '
 		WHILE i < size LOOP
 			c := get_byte(source, i);
 			IF c = opening AND substr(source, i + 2, 1) <> substr(source, at + 1, 1) THEN
@@ -27,12 +28,14 @@ BEGIN
 			END IF;
 			i := i + CASE WHEN c = opening OR c = 92 AND escapes THEN 2 ELSE 1 END;
 		END LOOP;
-	ELSIF opening = 45 THEN -- two dashes
+	ELSIF opening = 45 THEN
+		-- two dashes
 		WHILE i < size LOOP
 			EXIT WHEN get_byte(source, i) IN (10, 13);
 			i := i + 1;
 		END LOOP;
-	ELSIF opening = 47 THEN -- a slash and a star; such comments nest
+	ELSIF opening = 47 THEN
+		-- a slash and a star; such comments nest
 		i := at + 2;
 		WHILE i < size AND depth > 0 LOOP
 			c := CASE substr(source, i + 1, 2) WHEN '/*' THEN 1 WHEN '*/' THEN -1 ELSE 0 END;
@@ -44,7 +47,8 @@ BEGIN
 			c := get_byte(source, i);
 			EXIT WHEN c = 36;
 			IF NOT healer_ddl.in_word(c) OR i = at + 1 AND c BETWEEN 48 AND 57 THEN
-				RETURN at + 1; -- a parameter
+				-- a parameter
+				RETURN at + 1;
 			END IF;
 			i := i + 1;
 		END LOOP;
@@ -145,7 +149,8 @@ BEGIN
 		IF currval('healer_ddl.query_began') = began THEN
 			done := currval('healer_ddl.query_done');
 		END IF;
-	EXCEPTION WHEN object_not_in_prerequisite_state THEN -- it is the session's first
+	EXCEPTION WHEN object_not_in_prerequisite_state THEN
+		-- it is the session's first
 	END;
 	s := healer_ddl.next_statement(source, done, tag);
 	IF finished AND s.stop < length(source) THEN

@@ -21,7 +21,8 @@ DECLARE
 	once text := format('healer_ddl.%I', 'run_' || pg_current_xact_id());
 	made regprocedure;
 BEGIN
-	LOCK healer_ddl.skipped IN ROW SHARE MODE; -- see hide_ordinary_objects()
+	-- see hide_ordinary_objects()
+	LOCK healer_ddl.skipped IN ROW SHARE MODE;
 	EXECUTE format($made$
 		CREATE FUNCTION %1$s(statement text, settings jsonb, query boolean) RETURNS SETOF text LANGUAGE plpgsql SECURITY DEFINER
 		SET search_path = pg_catalog, pg_temp AS 'BEGIN
@@ -32,7 +33,8 @@ BEGIN
 	made := once || '(text, jsonb, boolean)';
 	RETURN QUERY EXECUTE format('SELECT * FROM %s($1, $2, $3)', once) USING statement, settings, query;
 	PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
-	IF EXISTS (SELECT FROM pg_proc WHERE oid = made) THEN -- the statement may have renamed it, and DROP OWNED takes it along
+	IF EXISTS (SELECT FROM pg_proc WHERE oid = made) THEN
+		-- the statement may have renamed it, and DROP OWNED takes it along
 		EXECUTE format('DROP FUNCTION %s', made);
 	END IF;
 END $$;

@@ -99,7 +99,8 @@ BEGIN
 			gone AS (DELETE FROM ONLY %3$s t USING ours JOIN theirs USING (digest, n) WHERE t.ctid = ours.place RETURNING t.*::%3$s AS old, theirs.v)$sql$,
 			staged, healer_ddl.row_digest(ARRAY(SELECT jsonb_array_elements_text(r -> 'key'))), rel);
 		staged := format('%s INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %s FROM gone WHERE (SELECT count(*) FROM gone) > 0', staged, rel, names, list);
-	ELSE -- names is NULL for a table without columns
+	ELSE
+		-- names is NULL for a table without columns
 		staged := format('INSERT INTO %s %s SELECT %s FROM (%s) s', rel, '(' || names || ') OVERRIDING SYSTEM VALUE', list, staged);
 	END IF;
 	PERFORM healer_ddl.run_as_owner(rel, healer_ddl.past_invalid_checks(rel, staged), false);

@@ -74,7 +74,8 @@ DECLARE
 	name text := healer_ddl.name_after(s.code, start);
 BEGIN
 	IF words ~* '\mconcurrently\M' THEN
-		RETURN; -- it commits on its way, and is meant to hold up nobody
+		-- it commits on its way, and is meant to hold up nobody
+		RETURN;
 	ELSIF words ~* '^create unique index\M' THEN
 		name := healer_ddl.name_after(s.code, '^[^"(]*(?:"[^"]*")* ?\mon\M ?(?:only\M ?)?');
 		RETURN QUERY SELECT healer_ddl.tables_behind('table', name, author), 'share';
@@ -144,7 +145,8 @@ BEGIN
 		PERFORM healer_ddl.note('query', statement_timestamp()::text);
 	END IF;
 	PERFORM healer_ddl.note('attempt', (hashtext(concat(author, s.sql)) & 2147483647)::text) WHERE first;
-	SELECT jsonb_object_agg(rel, need ORDER BY need DESC) FILTER (WHERE need <> 'precaution'), -- the strongest comes last
+	-- the strongest comes last
+	SELECT jsonb_object_agg(rel, need ORDER BY need DESC) FILTER (WHERE need <> 'precaution'),
 		jsonb_object_agg(rel, need) FILTER (WHERE need = 'precaution' AND goes_on)
 	INTO needs, precautions FROM (
 		WITH named AS (SELECT n.*, code FROM unnest(statements) one, healer_ddl.needs_of(one, author) n)

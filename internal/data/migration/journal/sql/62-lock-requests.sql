@@ -105,14 +105,16 @@ DECLARE
 	words text[];
 BEGIN
 	EXECUTE (SELECT format('LOCK %s IN SHARE UPDATE EXCLUSIVE MODE', string_agg('ONLY ' || id::regclass, ', ')) FROM unnest(ids) id);
-	IF healer_ddl.keeps_snapshot() AND healer_ddl.noted('overtaken')::oid[] @> ids IS NOT TRUE THEN -- so no row arrives unnoticed
+	IF healer_ddl.keeps_snapshot() AND healer_ddl.noted('overtaken')::oid[] @> ids IS NOT TRUE THEN
+		-- so no row arrives unnoticed
 		EXECUTE (SELECT string_agg(format('LOCK %s %s', key::oid::regclass, CASE value WHEN 'share' THEN 'IN SHARE MODE' END), '; ')
 			FROM jsonb_each_text(needs));
 	END IF;
 	deadline := deadline + (clock_timestamp() - began);
 	PERFORM pg_advisory_xact_lock_shared(key::oid::integer,
 		request + CASE value WHEN 'share' THEN 1 WHEN 'precaution' THEN 2 ELSE 0 END) FROM jsonb_each_text(needs);
-	PERFORM pg_advisory_xact_lock_shared(0, request); -- now it is complete
+	-- now it is complete
+	PERFORM pg_advisory_xact_lock_shared(0, request);
 	LOOP
 		answer := healer_ddl.agent_answer();
 		words := CASE WHEN answer.words[1] = request::text THEN answer.words END;
@@ -158,7 +160,8 @@ BEGIN
 			EXIT WHEN words[2] IS DISTINCT FROM 'yield';
 			PERFORM healer_ddl.note('overtaken', (healer_ddl.noted('overtaken')::text[] || ARRAY(SELECT jsonb_object_keys(needs)))::text)
 			WHERE healer_ddl.keeps_snapshot();
-			FOR attempt IN 1..10 LOOP -- until the agent has noted the tables for the next attempt
+			FOR attempt IN 1..10 LOOP
+				-- until the agent has noted the tables for the next attempt
 				PERFORM pg_sleep(0.3);
 				EXIT WHEN (healer_ddl.agent_answer()).words[2] = 'noted';
 			END LOOP;

@@ -127,13 +127,15 @@ BEGIN
 		WHERE gate = ANY (gates) AND NOT granted
 	LOOP
 		IF w.gate <> ALL (sealed) THEN
-			CONTINUE WHEN w.mode = 'ShareLock' AND w.can_pass; -- a parallel apply worker wants to take it too early
+			-- a parallel apply worker wants to take it too early
+			CONTINUE WHEN w.mode = 'ShareLock' AND w.can_pass;
 			CONTINUE WHEN w.link IS NULL AND NOT w.blocks;
 			PERFORM pg_cancel_backend(w.gate) WHERE w.can_pass IS NOT TRUE;
 		ELSIF w.link IS DISTINCT FROM hashtext(origin) THEN
 			PERFORM healer_ddl.turn_away(w.pid, migration) WHERE w.blocks OR w.link IS NULL;
 			CONTINUE;
-		ELSIF NOT w.can_pass THEN -- it has restarted or truncates, so the gates must open, and no client may come first
+		ELSIF NOT w.can_pass THEN
+			-- it has restarted or truncates, so the gates must open, and no client may come first
 			PERFORM healer_ddl.turn_away(pid, migration) FROM pg_locks
 			WHERE NOT granted AND pid <> w.pid AND pg_blocking_pids(pid) && gates;
 			PERFORM pg_cancel_backend(unnest(gates));
@@ -180,7 +182,8 @@ BEGIN
 				END IF;
 				PERFORM pg_sleep(least(extract(epoch FROM clock_timestamp() - busy) / 20 + 0.001, 0.03));
 			END LOOP;
-			RAISE SQLSTATE 'HL000'; -- only a rollback releases a table
+			-- only a rollback releases a table
+			RAISE SQLSTATE 'HL000';
 		EXCEPTION WHEN SQLSTATE 'HL000' THEN
 			holds := false;
 		END;

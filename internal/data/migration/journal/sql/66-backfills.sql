@@ -50,7 +50,8 @@ SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET l
 DECLARE
 	number smallint := TG_ARGV[0];
 	source text;
-	by_key text; -- the start of a condition on the key; without a key it matches nothing
+	-- the start of a condition on the key; without a key it matches nothing
+	by_key text;
 	useless text;
 	s healer_ddl.statement := ROW(NULL, NULL, 0);
 BEGIN

@@ -122,13 +122,15 @@ BEGIN
 	BEGIN
 		PERFORM healer_ddl.run(current_setting('healer_ddl.role'), trial || ' WITH NO DATA', author -> 'settings');
 	EXCEPTION WHEN OTHERS THEN
-		RETURN false; -- the command itself will fail in the same way, unless it has parameters
+		-- the command itself will fail in the same way, unless it has parameters
+		RETURN false;
 	END;
 	-- Another session may have made a table of that name meanwhile, but this one holds no lock on it.
 	SELECT oid INTO rel FROM pg_class c WHERE relname = bare AND oid <> ALL (older)
 		AND oid IN (SELECT relation FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock');
 	IF NOT FOUND THEN
-		RETURN true; -- IF NOT EXISTS
+		-- IF NOT EXISTS
+		RETURN true;
 	ELSIF EXISTS (SELECT FROM healer_ddl.mesh_publications_of(rel)) AND NOT healer_ddl.stays('pg_class'::regclass, rel, 0) THEN
 		record := healer_ddl.about(rel) || jsonb_build_object('sql', healer_ddl.definition(rel), 'new', ARRAY[rel::text]);
 	END IF;
@@ -174,7 +176,8 @@ BEGIN
 			IF s.code ~* '\mset unlogged\M' AND healer_ddl.recorded(s, TG_TAG, false) THEN
 				PERFORM healer_ddl.unpublish(to_regclass(state ->> 'name'), current_setting('healer_ddl.role'));
 			END IF;
-		ELSIF nests THEN -- before the rows that the script of an extension inserts
+		ELSIF nests THEN
+			-- before the rows that the script of an extension inserts
 			IF TG_TAG ~ 'EXTENSION' AND healer_ddl.recorded(s, TG_TAG, false) THEN
 				PERFORM healer_ddl.record_statement(s.sql, '{"script": "begin"}');
 			END IF;
@@ -314,7 +317,8 @@ BEGIN
 		END IF;
 		sql := regexp_replace(sql, '\mconcurrently\M', '', 'i');
 	ELSIF tag = 'ALTER SEQUENCE' AND healer_ddl.settings() -> 'places' <> '0' AND s.code ~* ' (increment|start|restart)\M' THEN
-		RETURN; -- each node has numbers of its own
+		-- each node has numbers of its own
+		RETURN;
 	ELSIF tag = 'CREATE TABLE' AND (SELECT relpersistence = 't' FROM pg_class
 		WHERE oid = healer_ddl.resolve(healer_ddl.name_after(s.code, '^create [^(]*\((?:.*, ?)? ?like ?'), healer_ddl.author())) THEN
 		sql := healer_ddl.definition(made[1]);
@@ -392,7 +396,8 @@ BEGIN
 	END IF;
 	IF NOT (SELECT rolsuper FROM pg_roles WHERE rolname = current_setting('healer_ddl.role')) THEN
 		PERFORM healer_ddl.protect_journal();
-		LOCK healer_ddl.skipped IN ROW SHARE MODE; -- see hide_ordinary_objects()
+		-- see hide_ordinary_objects()
+		LOCK healer_ddl.skipped IN ROW SHARE MODE;
 	END IF;
 	IF TG_TAG IN ('CREATE EXTENSION', 'ALTER EXTENSION', 'REFRESH MATERIALIZED VIEW') THEN
 		PERFORM healer_ddl.descend(-1);
@@ -406,7 +411,8 @@ BEGIN
 		shown := healer_ddl.hide_commands();
 		PERFORM healer_ddl.record_end(s, TG_TAG);
 		PERFORM healer_ddl.show_commands(shown), healer_ddl.descend(-1);
-	ELSIF TG_TAG = 'DROP OWNED' AND healer_ddl.recorded(s, TG_TAG, false) THEN -- at_drop() has not fired if it only revokes, and it may run twice
+	ELSIF TG_TAG = 'DROP OWNED' AND healer_ddl.recorded(s, TG_TAG, false) THEN
+		-- at_drop() has not fired if it only revokes, and it may run twice
 		PERFORM healer_ddl.record_statement(s.sql);
 	END IF;
 END $$;

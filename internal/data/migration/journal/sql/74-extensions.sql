@@ -22,7 +22,8 @@ DECLARE
 	names jsonb;
 	undo text := '';
 BEGIN
-	IF current_setting('transaction_isolation') <> 'read committed' THEN -- an older snapshot would miss some
+	IF current_setting('transaction_isolation') <> 'read committed' THEN
+		-- an older snapshot would miss some
 		RAISE invalid_transaction_state USING MESSAGE = 'the script of an extension needs the isolation level READ COMMITTED';
 	END IF;
 	LOCK healer_ddl.skipped IN EXCLUSIVE MODE;
@@ -63,7 +64,8 @@ BEGIN
 		IF NOT FOUND THEN
 			RAISE undefined_object USING MESSAGE = format('the files of the extension %I are not installed on this host', extension);
 		ELSIF (sql ~* '^create') = (files.installed_version IS NOT NULL) THEN
-			RETURN; -- it exists already, or there is none to update
+			-- it exists already, or there is none to update
+			RETURN;
 		ELSIF EXISTS (SELECT FROM regexp_matches(sql, '\s(?:version|to)\s+[''"]([^''"]+)', 'gi') v WHERE v[1] IS DISTINCT FROM files.default_version) THEN
 			RAISE insufficient_privilege USING MESSAGE = format('only version %s of the extension %I is replicated', files.default_version, extension);
 		END IF;

@@ -38,7 +38,8 @@ BEGIN
 		WHERE pg_has_role(author ->> 'role', p.proowner, 'USAGE') AND p.pronamespace = ANY (schemas)
 			AND NOT healer_ddl.stays('pg_proc'::regclass, p.oid, 0) AND healer_ddl.needs_path(p.prosrc, schemas)
 	LOOP
-		CONTINUE WHEN NOT pg_try_advisory_xact_lock('pg_proc'::regclass::oid::integer, f.name::oid::integer); -- two ALTERs at once would fail
+		-- two ALTERs at once would fail
+		CONTINUE WHEN NOT pg_try_advisory_xact_lock('pg_proc'::regclass::oid::integer, f.name::oid::integer);
 		path := array_to_string(f.schemas::regnamespace[], ', ');
 		sql := format('ALTER FUNCTION %s SET search_path = %s, pg_temp', f.name, path);
 		EXECUTE sql;

@@ -226,9 +226,11 @@ BEGIN
 			END IF;
 			failures := failures || ''::text;
 		EXCEPTION
-			WHEN query_canceled THEN RAISE query_canceled; -- without the statement
+			-- without the statement
+			WHEN query_canceled THEN RAISE query_canceled;
 			WHEN lock_not_available OR deadlock_detected OR internal_error THEN
-				IF c.kind <> 'role' OR c.value IS NOT NULL THEN -- the node must not count as up to date when it succeeds the primary
+				IF c.kind <> 'role' OR c.value IS NOT NULL THEN
+					-- the node must not count as up to date when it succeeds the primary
 					RAISE lock_not_available USING MESSAGE = format('another transaction is changing role %I or its settings: %s', c.role, SQLERRM);
 				END IF;
 				failures := failures || SQLERRM;

@@ -54,12 +54,14 @@ DECLARE
 	unfilled boolean := false;
 	written numeric := healer_ddl.catalog_writes();
 BEGIN
-	IF sql ~* '^refresh\s+materialized\s+view\s+concurrently\M' AND healer_ddl.restricted() THEN -- it would need temporary tables
+	IF sql ~* '^refresh\s+materialized\s+view\s+concurrently\M' AND healer_ddl.restricted() THEN
+		-- it would need temporary tables
 		sql := regexp_replace(sql, '\mconcurrently\M', '', 'i');
 	END IF;
 	IF r ? 'table' AND r ? 'converted' AND NOT healer_ddl.columns_of(to_regclass(r ->> 'table')) @> (r -> 'converted') THEN
 		IF healer_ddl.has_outcome(r) THEN
-			RETURN false; -- its values would be converted twice
+			-- its values would be converted twice
+			RETURN false;
 		END IF;
 		RAISE datatype_mismatch USING MESSAGE = format('%s does not have the columns that the statement converts: %s', r ->> 'table', r -> 'converted');
 	END IF;
@@ -98,7 +100,8 @@ BEGIN
 				END IF;
 				PERFORM pg_sleep(0.25);
 			WHEN insufficient_privilege THEN
-				IF sql ~* '^refresh\s+materialized\s+view\s+concurrently\M' THEN -- it needs temporary tables, which the role may not make here
+				IF sql ~* '^refresh\s+materialized\s+view\s+concurrently\M' THEN
+					-- it needs temporary tables, which the role may not make here
 					sql := regexp_replace(sql, '\mconcurrently\M', '', 'i');
 				ELSIF delegated AND healer_ddl.has_outcome(r) THEN
 					RAISE WARNING 'healer: a schema change of a superuser is passed over: %', SQLERRM USING DETAIL = left(sql, 1000);
@@ -159,7 +162,8 @@ BEGIN
 	END IF;
 	PERFORM healer_ddl.end_filling();
 	PERFORM healer_ddl.provide_roles(r) WHERE r ? 'roles';
-	IF r @> '{"delegated": true}' THEN -- the subscriptions may have another owner here
+	IF r @> '{"delegated": true}' THEN
+		-- the subscriptions may have another owner here
 		r := r || jsonb_build_object('role', coalesce(healer_ddl.stand_in(current_user)::text, r ->> 'role'));
 	END IF;
 	loans := healer_ddl.lend_rights(r) WHERE r ->> 'kind' <> 'rows';
@@ -287,7 +291,8 @@ BEGIN
 		ELSIF (SELECT last_value FROM healer_ddl.failure) = healer_ddl.failure_of(NEW.id, 'HL001') AND healer_ddl.in_worker() THEN
 			RAISE SQLSTATE 'HL001' USING MESSAGE = 'it takes longer than wal_sender_timeout allows, so a Healer agent has to apply it';
 		END IF;
-		shown := healer_ddl.hide_commands(); -- what the application's event triggers did on the origin arrives by itself
+		-- what the application's event triggers did on the origin arrives by itself
+		shown := healer_ddl.hide_commands();
 		PERFORM healer_ddl.apply_record(NEW.record);
 		PERFORM healer_ddl.show_commands(shown);
 		PERFORM healer_ddl.note_if_overdue(NEW.id);

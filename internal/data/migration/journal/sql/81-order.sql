@@ -194,7 +194,8 @@ DECLARE
 	mark text;
 BEGIN
 	IF pg_replication_origin_oid(origin) IS NULL THEN
-		RETURN; -- it is this node, or one that has left
+		-- it is this node, or one that has left
+		RETURN;
 	END IF;
 	progress := coalesce(pg_replication_origin_progress(origin, false), '0/0');
 	reached := progress >= lsn;
@@ -214,7 +215,8 @@ BEGIN
 			RAISE WARNING 'healer: changes are applied ahead of earlier ones of %, which have not arrived', node;
 			PERFORM pg_replication_origin_create(mark);
 		END IF;
-	ELSIF current_query() IS NOT NULL THEN -- a worker has none
+	ELSIF current_query() IS NOT NULL THEN
+		-- a worker has none
 		PERFORM healer_ddl.await_visible(origin, lsn);
 	END IF;
 END $$;

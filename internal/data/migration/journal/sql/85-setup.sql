@@ -83,7 +83,8 @@ BEGIN
 	ELSIF owner <> (SELECT pg_get_userbyid(relowner) FROM pg_class WHERE oid = 'healer_ddl.journal'::regclass) THEN
 		EXECUTE format('ALTER TABLE healer_ddl.journal OWNER TO %I', owner);
 	END IF;
-	IF NOT EXISTS (SELECT FROM healer_ddl.subscriptions()) THEN -- a dump may have brought another server's OIDs
+	IF NOT EXISTS (SELECT FROM healer_ddl.subscriptions()) THEN
+		-- a dump may have brought another server's OIDs
 		DELETE FROM healer_ddl.keyless;
 		DELETE FROM healer_ddl.recent;
 	END IF;

@@ -44,7 +44,8 @@ BEGIN
 	ELSIF NOT healer_ddl.switched() OR (SELECT source NOT IN ('default', 'configuration file') FROM pg_settings WHERE name = 'default_transaction_read_only') THEN
 		RETURN;
 	END IF;
-	PERFORM pg_try_advisory_lock_shared(1751474540, pg_backend_pid()); -- 'heal'
+	-- 'heal'
+	PERFORM pg_try_advisory_lock_shared(1751474540, pg_backend_pid());
 	IF healer_ddl.door() = 'open' THEN
 		PERFORM pg_advisory_unlock_shared(1751474540, pg_backend_pid());
 	ELSE
