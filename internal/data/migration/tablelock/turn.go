@@ -63,6 +63,7 @@ func (t turn) drain(ctx context.Context) error {
 		return n.ask(ctx, &ends[i], "SELECT to_jsonb(healer_ddl.send_passes())")
 	})
 	if err != nil {
+		t.Log.Warn("cannot drain the links for a migration", "error", err)
 		return errAgain
 	}
 	var last topology.LSN
@@ -137,8 +138,12 @@ func (t turn) logFailure(c *call) {
 	}
 }
 
-// seal tells the gatekeepers that the rows have arrived, and checks that no gate has opened since the drain began.
+// seal tells the gatekeepers that the rows have arrived, unless a gate has opened or a node has come back since the
+// drain began.
 func (t turn) seal(ctx context.Context) error {
+	if t.leavesOut() {
+		return errAgain
+	}
 	for _, n := range t.peers {
 		if n.obstacle() != "" {
 			return errAgain
