@@ -28,7 +28,7 @@ TEST_PARALLEL ?= $(shell echo $$(($$(nproc) + 1)))
 TEST_TIMEOUT  ?= 30m
 # Packages whose tests run several meshes with agents at a time. Each needs the machine to itself: where Linux
 # shares the cores by session (autogroups), all tests and their agents together get as much as one PostgreSQL backend.
-CROWDED       := healer/internal/(agent|lab/attack)
+CROWDED       := healer/internal/(clustertest|lab/attack)
 # Packages that test the servers of the lab, or build the program to kill it.
 SERVERS_ONLY  := healer/internal/lab/(attack|localpg)
 # How often a test that fails is run again; never by default. REPEATED is where such tests are listed.
@@ -191,15 +191,15 @@ test-majors: postgres ## Run what depends on the version on PostgreSQL 16 and 17
 	@for major in $(OLDER_MAJORS); do
 		echo "PostgreSQL $$major"
 		export HEALER_TEST_FAR=$$([[ $$major != $(FAR_MAJOR) ]] || echo 1)
-		HEALER_TEST_PG=$$major $(call gotest,./internal/data/carry/replay ./internal/agent ./postgres/native) -p $(TEST_JOBS) -run='$(OLDER_TESTS)'
+		HEALER_TEST_PG=$$major $(call gotest,./internal/data/carry/replay ./internal/clustertest ./postgres/native) -p $(TEST_JOBS) -run='$(OLDER_TESTS)'
 	done
 
 # The tests make the servers and the mesh themselves, in directories of their own.
 SPOCK_TESTS    := ^(TestEngine|TestSpock.*|Test.*OfSpock)$$
-SPOCK_PACKAGES := ./postgres/spock ./internal/health/flow ./internal/command/discover ./internal/command/doctor ./internal/command/nodes ./internal/command/recovery ./internal/command/verify ./cmd/healer ./internal/agent
+SPOCK_PACKAGES := ./postgres/spock ./internal/health/flow ./internal/command/discover ./internal/command/doctor ./internal/command/nodes ./internal/command/recovery ./internal/command/verify ./cmd/healer ./internal/clustertest
 # What docs/recovery-slots.md names, and continuous comparison, once more on Spock.
 EITHER_TESTS    := ^(TestKilledNodeHealsItself|TestVanishedHostIsHealed|TestAdvisedPlanIsApproved|TestRecoveryByHandBesideAgents|TestKeeperHoldsTheGap|TestRestartInTheMiddleOfTheRecovery|TestOperatorsPauseCancelAndAcknowledge|TestCancelledRecoveryOfALivingNode|TestHealingWithoutNATS|TestTwoNodesLostAtOnce|TestFalseVerdictHarmsNothing|TestByHand|TestRunByHand|TestRowsResumed|TestDriftingRowsAreFound|TestDriftingRowsAreRepaired|TestWholeTablesAreCompared)$$
-EITHER_PACKAGES := ./internal/command/recovery ./internal/agent
+EITHER_PACKAGES := ./internal/command/recovery ./internal/clustertest
 
 .PHONY: test-spock
 test-spock: ## Run the tests that need Spock: HEALER_SPOCK_BINDIR=/usr/pgsql-17/bin
@@ -207,7 +207,7 @@ test-spock: ## Run the tests that need Spock: HEALER_SPOCK_BINDIR=/usr/pgsql-17/
 	export HEALER_SPOCK_BINDIR $(TEST_ENV)
 	go test -count 1 -v $(TEST_FLAGS) -p 1 -run '$(SPOCK_TESTS)' $(SPOCK_PACKAGES) $(ARGS)
 	HEALER_TEST_ENGINE=spock go test -count 1 -v $(TEST_FLAGS) -p 1 -run '$(EITHER_TESTS)' $(EITHER_PACKAGES) $(ARGS)
-	go test -count 1 -v $(TEST_FLAGS) -p 1 -run '^(TestPrimaryMoves|TestWatcher)$$/^spock$$' ./internal/agent ./internal/data/migration/drift $(ARGS)
+	go test -count 1 -v $(TEST_FLAGS) -p 1 -run '^(TestPrimaryMoves|TestWatcher)$$/^spock$$' ./internal/clustertest ./internal/data/migration/drift $(ARGS)
 
 # The seeds are fixed, so that what a change meets is not drawn anew for each.
 .PHONY: chaos
