@@ -196,7 +196,7 @@ test-majors: postgres ## Run what depends on the version on PostgreSQL 16 and 17
 
 # The tests make the servers and the mesh themselves, in directories of their own.
 SPOCK_TESTS    := ^(TestEngine|TestSpock.*|Test.*OfSpock)$$
-SPOCK_PACKAGES := ./postgres/spock ./internal/health/flow ./internal/command/discover ./internal/command/doctor ./internal/command/nodes ./internal/command/recovery ./internal/command/verify ./cmd/healer ./internal/clustertest
+SPOCK_PACKAGES := ./postgres/spock ./internal/health/flow ./internal/command/discover ./internal/command/doctor ./internal/command/nodes ./internal/command/recovery ./internal/command/verify ./chaos/internal/chaoslab ./internal/clustertest
 # What docs/recovery-slots.md names, and continuous comparison, once more on Spock.
 EITHER_TESTS    := ^(TestKilledNodeHealsItself|TestVanishedHostIsHealed|TestAdvisedPlanIsApproved|TestRecoveryByHandBesideAgents|TestKeeperHoldsTheGap|TestRestartInTheMiddleOfTheRecovery|TestOperatorsPauseCancelAndAcknowledge|TestCancelledRecoveryOfALivingNode|TestHealingWithoutNATS|TestTwoNodesLostAtOnce|TestFalseVerdictHarmsNothing|TestByHand|TestRunByHand|TestRowsResumed|TestDriftingRowsAreFound|TestDriftingRowsAreRepaired|TestWholeTablesAreCompared)$$
 EITHER_PACKAGES := ./internal/command/recovery ./internal/clustertest
@@ -227,7 +227,7 @@ chaos-soak: build postgres ## Make 300 runs and keep their results: ARGS="--runs
 
 .PHONY: bench-rescue
 bench-rescue: postgres ## Race the replay of gaps against PostgreSQL's own: ARGS="-scale 0.1" for a quick look
-	go run ./internal/lab/bench/rescue $(ARGS)
+	go run ./internal/bench/rescue $(ARGS)
 
 # What ARGS="-run 'TestFull/runs/healer_9'" leaves out stays as it was.
 .PHONY: sim-detect
@@ -236,49 +236,49 @@ sim-detect: ## Simulate detection in clusters of 3 to 257 members: figures, tabl
 
 .PHONY: bench-heal
 bench-heal: build postgres ## Kill a node 100 times and time the healing: ARGS="-runs 10" for a quick look, "-rtt 80ms -touched 200" between regions
-	go run ./internal/lab/bench/heal $(ARGS)
+	go run ./internal/bench/heal $(ARGS)
 
 .PHONY: bench-peer
 bench-peer: build postgres ## Race a whole healing against pgEdge ACE, with tables of three sizes: ACE=/path/to/ace, ARGS as for bench-heal
-	go run ./internal/lab/bench/heal -filled 200000,2000000,20000000 -runs 3 -kill n1 -out bench/out/peer.json -ace "$(ACE)" $(ARGS)
+	go run ./internal/bench/heal -filled 200000,2000000,20000000 -runs 3 -kill n1 -out bench/out/peer.json -ace "$(ACE)" $(ARGS)
 
 .PHONY: chaos-docs
 chaos-docs: ## Put the results of a chaos soak into bench/chaos.md: RESULTS="soak.jsonl ..."
-	go run ./internal/lab/bench/chaos -docs bench/chaos.md -svg bench/chaos.svg $(RESULTS)
+	go run ./internal/bench/chaos -docs bench/chaos.md -svg bench/chaos.svg $(RESULTS)
 
 .PHONY: chaos-mutants
 chaos-mutants: postgres ## Soak agents with deliberate bugs until a checker finds each: ARGS="-only no_origin -runs 10"
-	go run ./internal/lab/bench/mutants -docs bench/chaos.md $(ARGS)
+	go run ./internal/bench/mutants -docs bench/chaos.md $(ARGS)
 
 .PHONY: bench-failover
 bench-failover: build postgres ## Promote standbys without their last rows, and time how they are taken back: ARGS="-rows 200000 -runs 1" for a quick look
-	go run ./internal/lab/bench/failover $(ARGS)
+	go run ./internal/bench/failover $(ARGS)
 
 .PHONY: bench-clients
 bench-clients: build postgres ## Time how long clients behind HAProxy cannot write, beside Patroni; as root: ARGS="-systems healer -runs 1" for a quick look
-	go run ./internal/lab/bench/clients $(ARGS)
+	go run ./internal/bench/clients $(ARGS)
 
 .PHONY: bench-detect
 bench-detect: build postgres ## Time the detection of failures, beside plain memberlist: ARGS="-trials 10 -load 1m -only kill"
 	mkdir -p bin
-	go build -o bin/bench-detect ./internal/lab/bench/detect
+	go build -o bin/bench-detect ./internal/bench/detect
 	bin/bench-detect $(ARGS)
 
 .PHONY: bench-idle
 bench-idle: build postgres ## Measure what Healer costs a cluster in which nothing happens: ARGS="-nodes 3 -for 20s" for a quick look
-	go run ./internal/lab/bench/idle $(ARGS)
+	go run ./internal/bench/idle $(ARGS)
 
 .PHONY: bench-writers
 bench-writers: build postgres ## Measure clients on all nodes, without agents and with them: ARGS="-seconds 2 -rows 10000" for a quick look
-	go run ./internal/lab/bench/writers $(ARGS)
+	go run ./internal/bench/writers $(ARGS)
 
 .PHONY: bench-ddl
 bench-ddl: build postgres ## Time recorded schema changes, their lock on all nodes, and what the event triggers cost temporary tables: ARGS="-tables 10 -runs 1" for a quick look
-	go run ./internal/lab/bench/ddl $(ARGS)
+	go run ./internal/bench/ddl $(ARGS)
 
 .PHONY: bench-verify
 bench-verify: build postgres ## Time the comparison of a table, and what agents cost under load; beside pgEdge ACE if it is named: ACE=/path/to/ace
-	go run ./internal/lab/bench/verify -ace "$(ACE)" $(ARGS)
+	go run ./internal/bench/verify -ace "$(ACE)" $(ARGS)
 
 # With the flags of make build, so that the packages are compiled already.
 .PHONY: lint

@@ -23,7 +23,7 @@ import (
 	"healer/api"
 	"healer/control"
 	"healer/events"
-	"healer/internal/lab/goschema"
+	"healer/internal/text/goschema"
 	"healer/topology"
 )
 
@@ -38,6 +38,7 @@ const (
 func enums() map[reflect.Type][]any {
 	return map[reflect.Type][]any{
 		reflect.TypeFor[api.State]():            {"healthy", "degraded", "critical", "unknown"},
+		reflect.TypeFor[events.Severity]():      {"info", "warning", "critical"},
 		reflect.TypeFor[topology.WorkerState](): {"none", "idle", "busy"},
 		reflect.TypeFor[topology.SlotKind]():    {"mesh", "recovery", "seed", "clone", "history", "foreign"},
 		reflect.TypeFor[control.Kind]():         {"maintenance", "pause", "approval", "cancellation", "acknowledgement", "repair_approval", "choice", "quorum_waiver"},

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/health/walbudget"
+	"healer/internal/rules/walbudget"
 	"healer/topology"
 )
 

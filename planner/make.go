@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"healer/events"
-	"healer/internal/primary/restore"
+	"healer/internal/rules/restore"
 	"healer/topology"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"healer/events"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/topology"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/primary/quorum"
+	"healer/internal/rules/quorum"
 	"healer/topology"
 )
 

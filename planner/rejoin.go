@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/topology"
 )
 

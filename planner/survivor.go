@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/topology"
 )
 

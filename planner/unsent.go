@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/primary/quorum"
+	"healer/internal/rules/quorum"
 	"healer/topology"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 )
 
 // JSON runs a query that returns a single JSON value, and decodes the value. A SELECT built with jsonb_build_object can read any

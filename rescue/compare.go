@@ -6,7 +6,7 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // This file re-exports the comparison of rows from packages bykey and conflict.

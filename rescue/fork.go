@@ -3,7 +3,7 @@ package rescue
 import (
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // Fork describes a table whose history has diverged between a promoted or restored node and the other nodes.

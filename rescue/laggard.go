@@ -6,8 +6,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
+	"healer/internal/sql/keyset"
 )
 
 // This file re-exports package apply, and the sets of written keys from package keyset.

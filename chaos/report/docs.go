@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"healer/chaos/check"
-	"healer/internal/lab/bench/plot"
+	"healer/internal/text/plot"
 )
 
 // Rewrite replaces the tables of the results in the document. Runs with quorum commit, and those with deployments and event

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/postgres/mark"
 	"healer/topology"
 )

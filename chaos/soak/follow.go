@@ -12,11 +12,11 @@ import (
 
 	"healer/api"
 	"healer/chaos/fault"
+	"healer/chaos/internal/oneserver"
 	"healer/chaos/scenario"
 	"healer/chaos/workload"
 	"healer/events"
 	"healer/internal/lab/localcluster"
-	"healer/internal/lab/oneserver"
 	"healer/planner"
 )
 

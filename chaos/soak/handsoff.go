@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"healer/chaos/history"
-	"healer/internal/lab/app"
+	"healer/chaos/internal/app"
+	"healer/chaos/internal/wallets"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
-	"healer/internal/lab/wallets"
 )
 
 const (

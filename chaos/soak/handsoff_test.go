@@ -3,7 +3,7 @@ package soak
 import (
 	"testing"
 
-	"healer/internal/lab/app"
+	"healer/chaos/internal/app"
 )
 
 func TestNames(t *testing.T) {

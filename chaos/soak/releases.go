@@ -8,8 +8,8 @@ import (
 
 	"healer/api"
 	"healer/chaos/history"
+	"healer/chaos/internal/roaming"
 	"healer/chaos/report"
-	"healer/internal/lab/roaming"
 )
 
 // fencedRows replaces the code unconverted if the run proves that a fenced node wrote all those rows.

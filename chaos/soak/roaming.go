@@ -11,8 +11,8 @@ import (
 
 	"healer/api"
 	"healer/chaos/check"
+	"healer/chaos/internal/roaming"
 	"healer/internal/lab/localcluster"
-	"healer/internal/lab/roaming"
 )
 
 const (

@@ -13,15 +13,15 @@ import (
 	"healer/chaos/check"
 	"healer/chaos/fault"
 	"healer/chaos/history"
+	"healer/chaos/internal/app"
+	"healer/chaos/internal/chaoslab"
+	"healer/chaos/internal/oneserver"
+	"healer/chaos/internal/roaming"
+	"healer/chaos/internal/wallets"
 	"healer/chaos/scenario"
 	"healer/chaos/workload"
 	"healer/events"
-	"healer/internal/lab/app"
-	"healer/internal/lab/chaoslab"
 	"healer/internal/lab/localcluster"
-	"healer/internal/lab/oneserver"
-	"healer/internal/lab/roaming"
-	"healer/internal/lab/wallets"
 )
 
 // Outcome is the result of a run.

@@ -17,14 +17,14 @@ import (
 
 	"healer/chaos/check"
 	"healer/chaos/fault"
+	"healer/chaos/internal/app"
+	"healer/chaos/internal/chaoslab"
+	"healer/chaos/internal/oneserver"
+	"healer/chaos/internal/roaming"
+	"healer/chaos/internal/wallets"
 	"healer/chaos/report"
 	"healer/chaos/scenario"
 	"healer/chaos/workload"
-	"healer/internal/lab/app"
-	"healer/internal/lab/chaoslab"
-	"healer/internal/lab/oneserver"
-	"healer/internal/lab/roaming"
-	"healer/internal/lab/wallets"
 )
 
 // Options say how many runs to make, and which.

@@ -13,8 +13,8 @@ import (
 	"healer/chaos/check"
 	"healer/chaos/fault"
 	"healer/chaos/history"
+	"healer/chaos/internal/wallets"
 	"healer/chaos/scenario"
-	"healer/internal/lab/wallets"
 )
 
 // staysRight is how long the wallets must be right on a cluster at rest: a repair may still be on its way.

@@ -18,5 +18,5 @@ fi
 export CGO_ENABLED=0
 (cd "$work/src" && go build -trimpath -ldflags "-X main.version=old-${from:0:7}" -o "$work/old" ./cmd/healer)
 go build -trimpath -ldflags "-X main.version=new" -o "$work/new" ./cmd/healer
-go run -trimpath ./internal/lab/bench/upgrade -old "$work/old" -new "$work/new" ${KEEP:+-keep "$KEEP"} "$@"
+go run -trimpath ./internal/bench/upgrade -old "$work/old" -new "$work/new" ${KEEP:+-keep "$KEEP"} "$@"
 echo "test-upgrade: ok, from $("$work/old" version)"

@@ -5,7 +5,7 @@ import (
 
 	"healer/events"
 	"healer/events/schema"
-	"healer/internal/lab/goschema"
+	"healer/internal/text/goschema"
 )
 
 // Check fails a test whose event is not as its schemas say.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/agent/disk"
+	"healer/internal/file/disk"
 )
 
 // restartPause is the time between two attempts to bring JetStream back.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"healer/events"
-	"healer/internal/lab/goschema"
+	"healer/internal/text/goschema"
 	"healer/topology"
 )
 

@@ -8,7 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"healer/internal/lab/goschema"
+	"healer/events"
+	"healer/internal/text/goschema"
 )
 
 // object is a JSON Schema.
@@ -27,6 +28,9 @@ func readSource(t *testing.T) goschema.Source {
 func writer(t *testing.T) goschema.Writer {
 	t.Helper()
 	return goschema.Writer{Source: readSource(t), Nulls: true, Known: func(t reflect.Type) object {
+		if t == reflect.TypeFor[events.Severity]() {
+			return object{"enum": []any{"info", "warning", "critical"}}
+		}
 		if filepath.Base(t.PkgPath()) == "planner" && t.Kind() == reflect.Struct {
 			// The journal has complete plans, which only Healer itself reads.
 			return object{"type": "object"}

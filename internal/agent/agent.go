@@ -18,9 +18,9 @@ import (
 	"healer/events/natsbus"
 	"healer/executor"
 	"healer/internal/agent/tracing"
-	"healer/internal/data/keyset"
 	"healer/internal/setup/engines"
 	"healer/internal/setup/listen"
+	"healer/internal/sql/keyset"
 	"healer/postgres"
 	"healer/postgres/engine"
 )

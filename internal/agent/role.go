@@ -11,11 +11,11 @@ import (
 
 	"healer/config"
 	"healer/detector/gossip"
-	"healer/internal/agent/disk"
 	"healer/internal/agent/schedule"
 	"healer/internal/data/carry/receiver"
 	"healer/internal/data/sequences"
 	"healer/internal/data/server/access"
+	"healer/internal/file/disk"
 	"healer/internal/primary"
 	"healer/internal/primary/election"
 	"healer/internal/primary/role"

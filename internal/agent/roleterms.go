@@ -11,7 +11,7 @@ import (
 	"healer/internal/data/carry/apply"
 	"healer/internal/primary"
 	"healer/internal/primary/role"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/postgres/mark"

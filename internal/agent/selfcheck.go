@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"healer/internal/agent/disk"
+	"healer/internal/file/disk"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -12,7 +12,7 @@ import (
 	"healer/internal/data/roles"
 	"healer/internal/data/sequences"
 	"healer/internal/primary/election"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -3,7 +3,7 @@ package agent
 import (
 	"errors"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/internal/workflow"
 	"healer/planner"
 	"healer/topology"

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"healer/internal/agent/disk"
-	"healer/internal/health/walbudget"
+	"healer/internal/file/disk"
+	"healer/internal/rules/walbudget"
 	"healer/planner"
 	"healer/topology"
 )

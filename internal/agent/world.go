@@ -9,7 +9,7 @@ import (
 	"healer/detector"
 	"healer/internal/agent/schedule"
 	"healer/internal/primary"
-	"healer/internal/primary/quorum"
+	"healer/internal/rules/quorum"
 	"healer/planner"
 	"healer/postgres/engine"
 	"healer/topology"

@@ -6,7 +6,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"healer/config"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -7,7 +7,7 @@ import (
 	"healer/internal/data/migration/journal"
 	"healer/internal/data/sequences"
 	"healer/internal/data/server/owner"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/internal/subtables"
 	"healer/planner"
 	"healer/topology"

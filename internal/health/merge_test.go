@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"healer/config"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"healer/config"
-	"healer/internal/data/server/schema"
 	"healer/internal/health/harm"
-	"healer/internal/primary/quorum"
 	"healer/internal/primary/role"
+	"healer/internal/rules/quorum"
+	"healer/internal/sql/schema"
 	"healer/planner"
 	"healer/topology"
 )

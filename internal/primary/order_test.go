@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"healer/internal/primary"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/planner"
 	"healer/topology"
 )

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"healer/detector"
-	"healer/internal/primary/restore"
+	"healer/internal/rules/restore"
 	"healer/planner"
 	"healer/topology"
 )

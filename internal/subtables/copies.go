@@ -9,9 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
 	"healer/internal/mesh"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"healer/internal/concurrent/parallel"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
 	"healer/internal/health/harm"
 	"healer/internal/mesh"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/data/server/db"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
+	"healer/internal/sql/db"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -3,7 +3,7 @@ package engine
 import (
 	"context"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"

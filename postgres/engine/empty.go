@@ -3,7 +3,7 @@ package engine
 import (
 	"context"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 )
 
 // emptySQL looks at relation sizes, which are nonzero as soon as any transaction has written a row. So it needs no

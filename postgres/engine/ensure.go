@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
 )

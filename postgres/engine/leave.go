@@ -5,7 +5,7 @@ import (
 	"context"
 	"strings"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"

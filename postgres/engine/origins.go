@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"

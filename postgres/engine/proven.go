@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"

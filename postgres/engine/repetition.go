@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/json"
 
-	"healer/internal/data/server/repeats"
 	"healer/postgres"
+	"healer/postgres/internal/repeats"
 	"healer/topology"
 )
 

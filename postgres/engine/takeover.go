@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"

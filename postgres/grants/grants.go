@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 )
 
 // Statement is one statement and its purpose.

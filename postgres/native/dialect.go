@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"

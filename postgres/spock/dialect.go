@@ -3,10 +3,10 @@ package spock
 import (
 	"fmt"
 
-	"healer/internal/data/server/repeats"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/postgres/engine"
+	"healer/postgres/internal/repeats"
 	"healer/postgres/spock/wire"
 	"healer/topology"
 )

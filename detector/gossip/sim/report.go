@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/lab/bench/plot"
+	"healer/internal/text/plot"
 )
 
 // Row is the result of one system at one size and loss, over all of its runs. Times

@@ -11,8 +11,8 @@ import (
 
 	"healer/chaos/fault"
 	"healer/chaos/scenario"
+	"healer/chaos/soak"
 	"healer/config"
-	"healer/internal/lab/chaoslab"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
 )
@@ -51,7 +51,7 @@ func openStaging(c *config.Config, s *scenario.Scenario, out io.Writer) (_ *stag
 		}
 		g.proxies = append(g.proxies, proxy)
 		// The faults of a proxy add up, so all use the same wire.
-		g.doors[p.Name] = chaoslab.NewWire("proxy "+p.Name, s.LinkOf(p.Name), proxy)
+		g.doors[p.Name] = soak.NewWire("proxy "+p.Name, s.LinkOf(p.Name), proxy)
 		fmt.Fprintf(out, "proxy %s listens on %s for %s\n", p.Name, p.Listen, p.Upstream)
 		g.nodes = append(g.nodes, p.Name)
 	}

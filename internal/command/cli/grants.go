@@ -11,7 +11,7 @@ import (
 	"healer/config"
 	"healer/internal/data/migration/journal"
 	"healer/internal/data/roles"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres/grants"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/owner"
+	"healer/internal/sql/db"
 	"healer/internal/text/remedy"
 	"healer/postgres"
 	"healer/postgres/conninfo"

@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"healer/executor"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/internal/workflow"
 	"healer/planner"
 )

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"healer/internal/data/migration/journal"
-	"healer/internal/data/server/schema"
 	"healer/internal/mesh"
+	"healer/internal/sql/schema"
 )
 
 // planJournal lists the schema of the event triggers on each node. Once schema changes are published, it stays for as long as a link

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"healer/internal/command/reach"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/internal/workflow"
 	"healer/internal/workflow/member"
 	"healer/planner"

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"healer/internal/data/server/access"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 )
 
 const standbyNames = "synchronous_standby_names"

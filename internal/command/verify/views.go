@@ -15,8 +15,8 @@ import (
 
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/migration/catalog"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/owner"
+	"healer/internal/sql/db"
 )
 
 // PostgreSQL replicates neither the rows of a materialized view nor its refresh. They are only worth a note, so their cost is

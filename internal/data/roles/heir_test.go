@@ -7,7 +7,7 @@ import (
 
 	"healer/internal/data/roles"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 )
 
 // holding runs sql in a transaction that lasts until the result is called.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 )
 
 // State is what a node has.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 )
 
 // Allotment says how to give a new node's sequences values that no other node issues.

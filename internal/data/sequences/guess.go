@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 )
 

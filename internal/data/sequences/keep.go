@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
 )

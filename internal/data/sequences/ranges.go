@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 )
 
 // peer is the series that the same sequence has on another node.

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"healer/internal/concurrent/parallel"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/internal/text/remedy"
 	"healer/postgres"
 	"healer/postgres/engine"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
 )

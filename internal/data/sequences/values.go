@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/repair/integrity"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
 	"healer/internal/mesh"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/integrity"
 	"healer/internal/health/constraints"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/mesh"
+	"healer/internal/sql/keyset"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/postgres/native"

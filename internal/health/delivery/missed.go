@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/data/server/schema"
 	"healer/internal/health/harm"
+	"healer/internal/sql/schema"
 	"healer/internal/subtables"
 	"healer/topology"
 )

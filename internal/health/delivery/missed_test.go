@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"healer/internal/data/server/schema"
 	"healer/internal/mesh"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
 )

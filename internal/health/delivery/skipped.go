@@ -11,11 +11,11 @@ import (
 
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/history"
 	"healer/internal/data/server/wal"
 	"healer/internal/mesh"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
 	"healer/internal/subtables"
 	"healer/postgres"
 	"healer/postgres/engine"

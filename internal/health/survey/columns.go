@@ -3,7 +3,7 @@ package survey
 import (
 	"context"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"healer/config"
-	"healer/internal/data/server/schema"
 	"healer/internal/health"
+	"healer/internal/sql/schema"
 )
 
 // primarySQL selects a health.PrimaryNeeds; $1 says whether the other nodes are to be read-only. Of the settings for a

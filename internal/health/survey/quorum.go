@@ -6,7 +6,7 @@ import (
 	"healer/config"
 	"healer/internal/data/server/access"
 	"healer/internal/health"
-	"healer/internal/primary/quorum"
+	"healer/internal/rules/quorum"
 	"healer/topology"
 )
 

@@ -13,10 +13,10 @@ import (
 
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/carry/replay"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/server/wal"
 	"healer/internal/lab/localpg"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

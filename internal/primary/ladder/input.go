@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/primary/quorum"
-	"healer/internal/primary/term"
+	"healer/internal/rules/quorum"
+	"healer/internal/rules/term"
 	"healer/planner"
 	"healer/topology"
 )

@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/planner"
 	"healer/topology"
 )

@@ -6,9 +6,9 @@ import (
 
 	"healer/internal/primary/election"
 	"healer/internal/primary/ladder"
-	"healer/internal/primary/quorum"
 	"healer/internal/primary/role"
-	"healer/internal/primary/term"
+	"healer/internal/rules/quorum"
+	"healer/internal/rules/term"
 	"healer/planner"
 	"healer/topology"
 )

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"healer/internal/primary"
-	"healer/internal/primary/quorum"
+	"healer/internal/rules/quorum"
 	"healer/topology"
 )
 

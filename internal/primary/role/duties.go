@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"healer/internal/primary/election"
-	"healer/internal/primary/restore"
-	"healer/internal/primary/term"
+	"healer/internal/rules/restore"
+	"healer/internal/rules/term"
 	"healer/planner"
 	"healer/topology"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"healer/internal/primary/role"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/planner"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"healer/internal/primary"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/topology"
 )
 

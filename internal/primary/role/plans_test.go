@@ -3,7 +3,7 @@ package role_test
 import (
 	"slices"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/planner"
 	"healer/topology"
 )

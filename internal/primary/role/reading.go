@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"healer/internal/primary"
-	"healer/internal/primary/quorum"
+	"healer/internal/rules/quorum"
 )
 
 // reading is what an observation says about the own node. It is kept, because a primary takes many steps for each observation.

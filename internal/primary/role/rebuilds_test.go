@@ -9,8 +9,8 @@ import (
 
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/primary/ladder"
-	"healer/internal/primary/quorum"
-	"healer/internal/primary/term"
+	"healer/internal/rules/quorum"
+	"healer/internal/rules/term"
 	"healer/planner"
 	"healer/topology"
 )

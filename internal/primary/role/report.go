@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"healer/internal/primary/election"
-	"healer/internal/primary/quorum"
+	"healer/internal/rules/quorum"
 	"healer/planner"
 	"healer/topology"
 )

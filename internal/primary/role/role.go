@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"healer/internal/primary/election"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/planner"
 	"healer/topology"
 )

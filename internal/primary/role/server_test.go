@@ -3,8 +3,8 @@ package role_test
 import (
 	"slices"
 
-	"healer/internal/primary/quorum"
-	"healer/internal/primary/term"
+	"healer/internal/rules/quorum"
+	"healer/internal/rules/term"
 	"healer/topology"
 )
 

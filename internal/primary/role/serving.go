@@ -7,7 +7,7 @@ import (
 
 	"healer/internal/primary"
 	"healer/internal/primary/election"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/planner"
 )
 

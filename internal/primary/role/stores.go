@@ -6,9 +6,9 @@ import (
 
 	"healer/internal/primary"
 	"healer/internal/primary/election"
-	"healer/internal/primary/quorum"
-	"healer/internal/primary/restore"
-	"healer/internal/primary/term"
+	"healer/internal/rules/quorum"
+	"healer/internal/rules/restore"
+	"healer/internal/rules/term"
 	"healer/topology"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"healer/internal/primary/role"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/topology"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"healer/internal/primary"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 )
 
 // stranded reports whether every node that is up was deposed or behind, so that none knows which rows are right.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"healer/internal/primary"
-	"healer/internal/primary/quorum"
-	"healer/internal/primary/term"
+	"healer/internal/rules/quorum"
+	"healer/internal/rules/term"
 )
 
 // balancersLimit is how long load balancers may take to notice that the old primary is down. It allows for three health checks

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/planner"
 	"healer/topology"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"healer/internal/concurrent/parallel"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

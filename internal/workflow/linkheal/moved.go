@@ -3,8 +3,8 @@ package linkheal
 import (
 	"context"
 
-	"healer/internal/data/keyset"
 	"healer/internal/data/unique/duplicate"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

@@ -6,8 +6,8 @@ import (
 	"iter"
 
 	"healer/internal/data/migration/journal"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
 )

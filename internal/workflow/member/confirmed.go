@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"healer/config"
-	"healer/internal/primary/quorum"
-	"healer/internal/primary/term"
+	"healer/internal/rules/quorum"
+	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/topology"
 )

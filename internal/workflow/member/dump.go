@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"healer/config"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres/conninfo"
 	"healer/topology"
 )

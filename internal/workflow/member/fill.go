@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"healer/executor"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"

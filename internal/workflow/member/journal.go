@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"healer/internal/data/migration/journal"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/planner"
 	"healer/postgres/engine"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 )
 
 // derivedKeysSQL selects the foreign keys that PostgreSQL derives for partitions. place identifies one on any node, without its name.

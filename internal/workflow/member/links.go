@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"healer/internal/data/migration/journal"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/planner"
 	"healer/postgres/engine"
 	"healer/topology"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 	"healer/postgres"
 	"healer/topology"
 )

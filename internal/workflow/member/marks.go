@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"healer/internal/data/server/access"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/planner"
 )
 

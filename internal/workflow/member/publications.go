@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"healer/config"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"

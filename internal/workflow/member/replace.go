@@ -12,7 +12,7 @@ import (
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/server/access"
 	"healer/internal/primary/ladder"
-	"healer/internal/primary/quorum"
+	"healer/internal/rules/quorum"
 	"healer/internal/workflow/schemachange"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"

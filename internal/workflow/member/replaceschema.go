@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"healer/internal/data/server/access"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
 )

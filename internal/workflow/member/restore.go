@@ -12,7 +12,7 @@ import (
 	"healer/internal/data/sequences"
 	"healer/internal/data/server/access"
 	"healer/internal/mesh"
-	"healer/internal/primary/restore"
+	"healer/internal/rules/restore"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"

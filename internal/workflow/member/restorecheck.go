@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"healer/internal/data/server/schema"
 	"healer/internal/mesh"
-	"healer/internal/primary/restore"
+	"healer/internal/rules/restore"
+	"healer/internal/sql/schema"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/primary/restore"
-	"healer/internal/primary/term"
+	"healer/internal/rules/restore"
+	"healer/internal/rules/term"
 	"healer/postgres/mark"
 	"healer/topology"
 )

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/data/server/schema"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
+	"healer/internal/sql/schema"
 	"healer/postgres/engine"
 	"healer/topology"
 )

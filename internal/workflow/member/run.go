@@ -17,7 +17,7 @@ import (
 	"healer/internal/data/repair/repairs"
 	"healer/internal/data/sequences"
 	"healer/internal/mesh"
-	"healer/internal/primary/restore"
+	"healer/internal/rules/restore"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"

@@ -12,10 +12,10 @@ import (
 
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/repairs"
 	"healer/internal/data/unique/unblock"
 	"healer/internal/mesh"
+	"healer/internal/sql/keyset"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"healer/internal/data/compare/rowsync"
-	"healer/internal/data/keyset"
 	"healer/internal/mesh"
+	"healer/internal/sql/keyset"
 	"healer/internal/subtables"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"healer/executor"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/internal/workflow/step"
 	"healer/planner"
 	"healer/topology"

@@ -6,8 +6,8 @@ import (
 
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/unique/unblock"
+	"healer/internal/sql/keyset"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"

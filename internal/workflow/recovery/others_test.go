@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/internal/workflow/gap"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/planner"
 	"healer/postgres/mark"
 	"healer/topology"

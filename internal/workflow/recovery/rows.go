@@ -13,7 +13,7 @@ import (
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/mesh"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"

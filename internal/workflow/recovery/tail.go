@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"

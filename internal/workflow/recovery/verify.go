@@ -10,7 +10,7 @@ import (
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
 	"healer/planner"

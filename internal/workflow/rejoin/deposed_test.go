@@ -11,7 +11,7 @@ import (
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/repair/repairs/saved"
 	"healer/internal/lab/localpg"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/workflowtest"
 	"healer/planner"

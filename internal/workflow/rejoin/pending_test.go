@@ -9,9 +9,9 @@ import (
 
 	"healer/executor"
 	"healer/internal/data/compare/rowsync"
-	"healer/internal/data/keyset"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/keyset"
 	"healer/internal/workflow/workflowtest"
 	"healer/planner"
 	"healer/postgres/mark"

@@ -8,7 +8,7 @@ import (
 
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/repair/repairs"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/planner"
 	"healer/topology"
 )

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"healer/internal/data/carry/tail"
-	"healer/internal/data/server/db"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
+	"healer/internal/sql/db"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"healer/internal/data/compare/rowsync"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/internal/workflow/linkheal"
 	"healer/topology"
 )

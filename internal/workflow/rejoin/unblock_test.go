@@ -8,9 +8,9 @@ import (
 
 	"healer/executor"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/keyset"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/workflowtest"
 	"healer/planner"

@@ -10,7 +10,7 @@ import (
 
 	"healer/internal/data/server/access"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"

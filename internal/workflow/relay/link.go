@@ -12,7 +12,7 @@ import (
 	"healer/executor"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/carry/replay"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/step"

@@ -12,8 +12,8 @@ import (
 
 	"healer/executor"
 	"healer/internal/data/compare/rowsync"
-	"healer/internal/data/keyset"
 	"healer/internal/data/unique/unblock"
+	"healer/internal/sql/keyset"
 	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"

@@ -10,8 +10,8 @@ import (
 
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"

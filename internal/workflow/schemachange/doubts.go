@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/data/keyset"
 	"healer/internal/data/migration/agreed"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/mark"

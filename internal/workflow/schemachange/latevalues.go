@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
 	"healer/postgres"
 )
 

@@ -9,7 +9,7 @@ import (
 	"healer/executor"
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/migration/ddl"
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 	"healer/postgres/mark"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/owner"
+	"healer/internal/sql/db"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -12,7 +12,7 @@ import (
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 	"healer/planner"
 	"healer/topology"
 )

@@ -17,10 +17,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/internal/data/migration/catalog"
-	"healer/internal/data/server/schema"
+	"healer/internal/data/migration/randomddl"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/lab/randomddl"
+	"healer/internal/sql/schema"
 	"healer/internal/workflow/schemachange"
 )
 

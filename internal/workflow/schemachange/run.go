@@ -26,7 +26,7 @@ import (
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/step"
 	"healer/planner"

@@ -15,7 +15,7 @@ import (
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/internal/subtables"
 	"healer/postgres"
 	"healer/topology"

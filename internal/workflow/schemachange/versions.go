@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 )
 

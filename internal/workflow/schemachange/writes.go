@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/history"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // inFlight is how long before a schema change a transaction may have committed whose apply waited for the change's lock.

@@ -8,8 +8,8 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/unique/unblock"
+	"healer/internal/sql/keyset"
 	"healer/internal/workflow/step"
 	"healer/postgres"
 	"healer/topology"

@@ -11,9 +11,9 @@ import (
 
 	"healer/executor"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/repairs/permit"
 	"healer/internal/data/unique/unblock"
+	"healer/internal/sql/keyset"
 	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/step"
 	"healer/planner"

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"healer/internal/data/repair/gate"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/schema"
 )
 
 func TestNewerRowThatTakesADifferenceIsTheOneToSave(t *testing.T) {

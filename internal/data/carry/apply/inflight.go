@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
 )
 
 // call is a batch that the target is applying.

@@ -3,8 +3,8 @@ package apply
 import (
 	"strings"
 
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/schema"
 )
 
 // A table without a key may have several identical rows, and it does not matter which of them is changed. As in PostgreSQL's

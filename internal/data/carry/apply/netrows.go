@@ -4,9 +4,9 @@ import (
 	"maps"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/integrity"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
 )
 
 // netRows holds the net effect of a whole transaction on each of its rows.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 )
 
 // CommitsAt returns those of the given commit timestamps for which the target has committed a transaction from the origin.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"math"
 
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
 	"healer/topology"
 )
 

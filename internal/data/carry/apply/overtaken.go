@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // One node frees a key or a unique value, another sees that and uses it, and a third gets the two changes in the wrong

@@ -9,8 +9,8 @@ import (
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/repair/integrity"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -4,9 +4,9 @@ import (
 	"strconv"
 	"strings"
 
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 )
 
 // A program is a generated DO block that applies many transactions in one call. The server spends more time on a statement's

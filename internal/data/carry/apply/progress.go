@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 	"healer/topology"
 )
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"strings"
 
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/owner"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/schema"
 )
 
 // renumbers reports whether an UPDATE changes a GENERATED ALWAYS identity column of the key, as SET id = DEFAULT does.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 )
 
 // Under the policy Stop, a statement reports a conflict by failing with an error message that contains stopMark. The stamp of

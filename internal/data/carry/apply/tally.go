@@ -8,11 +8,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

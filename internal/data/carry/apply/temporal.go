@@ -3,7 +3,7 @@ package apply
 import (
 	"strings"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 )
 
 // insertTemporal is insert for a key WITHOUT OVERLAPS, which ON CONFLICT DO UPDATE does not support. Only

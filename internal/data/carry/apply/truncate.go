@@ -3,8 +3,8 @@ package apply
 import (
 	"strings"
 
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
 )
 
 // A TRUNCATE in the gap reaches the target late, and its clients or other nodes may have written rows since. So it is applied

@@ -6,8 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
 )
 
 // A Referee decides only about the rows that resolveConflicts has read. If a client commits a row after that, the INSERT of the

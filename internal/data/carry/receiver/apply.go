@@ -9,9 +9,9 @@ import (
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/carry/replay"
 	"healer/internal/data/carry/store"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
+	"healer/internal/sql/db"
 	"healer/postgres"
 	"healer/topology"
 )

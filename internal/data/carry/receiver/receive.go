@@ -13,9 +13,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/carry/store"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
+	"healer/internal/sql/db"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"

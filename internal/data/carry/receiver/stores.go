@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"healer/internal/data/carry/store"
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"

@@ -6,9 +6,9 @@ import (
 	"errors"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/data/keyset"
 	"healer/internal/data/server/wal"
 	"healer/internal/data/unique/duplicate"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
 	"healer/internal/data/server/wal"
 	"healer/internal/data/unique/unblock"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

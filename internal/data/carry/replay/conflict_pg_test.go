@@ -13,10 +13,10 @@ import (
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

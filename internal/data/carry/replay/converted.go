@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 )
 
 // Converted is a column, by OID and attnum, whose values the origin converted at the time At. Its earlier changes have

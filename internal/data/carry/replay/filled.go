@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 )
 
 // takeFilled gives a row without a key the values that its writer has filled in since. A backfill finds such a row

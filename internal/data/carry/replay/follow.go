@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -5,10 +5,10 @@ import (
 	"strconv"
 	"testing"
 
-	"healer/internal/data/keyset"
 	"healer/internal/data/server/wal"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/keyset"
 	spockwire "healer/postgres/spock/wire"
 	"healer/postgres/spock/wire/wiretest"
 )

@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
 	"healer/internal/data/unique/unblock"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

@@ -11,10 +11,10 @@ import (
 	"testing"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

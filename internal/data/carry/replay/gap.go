@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
 	"healer/internal/data/unique/unblock"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

@@ -14,11 +14,11 @@ import (
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/server/wal"
 	"healer/internal/data/unique/unblock"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

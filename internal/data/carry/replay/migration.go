@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"healer/internal/data/keyset"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/repair/integrity"
 	"healer/internal/data/unique/unblock"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

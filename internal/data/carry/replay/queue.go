@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"go.uber.org/goleak"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 type pgxRow = pgx.CollectableRow

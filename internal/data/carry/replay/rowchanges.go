@@ -5,8 +5,8 @@ import (
 	"context"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/data/keyset"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
 )
 
 // carry handles one row change from the gap (the transactions that the target was missing). It records the row's keys, so that

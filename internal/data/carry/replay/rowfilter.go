@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

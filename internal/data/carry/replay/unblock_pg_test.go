@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"healer/internal/data/keyset"
 	"healer/internal/data/server/wal"
 	"healer/internal/data/unique/unblock"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

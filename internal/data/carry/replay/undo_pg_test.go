@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/keyset"
 )
 
 // memoryGate keeps saved versions, unless it is told to fail.

@@ -5,9 +5,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

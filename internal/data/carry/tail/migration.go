@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"healer/internal/data/migration/journal"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

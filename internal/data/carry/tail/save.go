@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
 )
 
 // savedAtOnce limits the bytes of changes that are buffered before they are saved. Each change counts as the size of its

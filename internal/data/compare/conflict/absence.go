@@ -1,6 +1,6 @@
 package conflict
 
-import "healer/internal/data/keyset"
+import "healer/internal/sql/keyset"
 
 // Return says why the rows of a node that has returned with a diverged history differ from those of the survivors.
 type Return uint8

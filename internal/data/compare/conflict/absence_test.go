@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // newAbsence is a mesh in which n1 has lost nothing, and both sides have gone on without each other.

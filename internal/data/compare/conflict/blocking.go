@@ -3,7 +3,7 @@ package conflict
 import (
 	"slices"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // BlockedInsert describes a row on a survivor (Node) that makes an INSERT from Provider fail with a duplicate key.

@@ -6,7 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // TestYieldsToInsert: at time 12 n2 inserts a row again that n3 still has; n4 is another

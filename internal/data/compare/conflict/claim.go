@@ -3,7 +3,7 @@ package conflict
 import (
 	"slices"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // claim is the priority of a write in a conflict. The higher rank wins. Within a rank the later write wins, or the earlier one

@@ -3,7 +3,7 @@ package conflict
 import (
 	"slices"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // ColumnLog records what one node's WAL shows about the individual columns of a row. Its methods must be called for the row's

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // Columns holds the contents of a row in a table whose conflicts are resolved by column.

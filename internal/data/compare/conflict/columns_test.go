@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // The row of the model has these columns. The last is a TOAST value, which an UPDATE sends only if it has changed it.

@@ -3,7 +3,7 @@ package conflict
 import (
 	"slices"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // Situation holds all the inputs to the decision about one row.

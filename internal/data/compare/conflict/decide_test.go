@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 func at(t int64, author string) keyset.Stamp { return keyset.Stamp{At: t, Author: author} }

@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"testing"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // A rejoin and a readmission give a row of the deposed n1 the same verdict. Apart from the reason, it is that of an operator who

@@ -1,6 +1,6 @@
 package conflict
 
-import "healer/internal/data/keyset"
+import "healer/internal/sql/keyset"
 
 // Rival is the current state of one of two rows that have the same key or unique value.
 type Rival struct {

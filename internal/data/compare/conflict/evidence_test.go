@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 func atLatest(digest string, t int64) Version {

@@ -2,9 +2,9 @@ package conflict
 
 import (
 	"slices"
-	"time" //nolint:depguard // callers give times in this type; no clock is read
+	"time"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // Side is one of the two histories of a fork: the returned node's or the survivors', since they diverged.

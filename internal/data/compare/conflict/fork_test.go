@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // commit is a transaction of the model, which writes or deletes one row.

@@ -3,7 +3,7 @@ package conflict
 import (
 	"slices"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // Tally is the number of copies that all nodes are to have of a row without a key. It may be more than any node has now, because

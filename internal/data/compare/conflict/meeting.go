@@ -1,6 +1,6 @@
 package conflict
 
-import "healer/internal/data/keyset"
+import "healer/internal/sql/keyset"
 
 // Meeting is the outcome when a replayed change finds an existing row on the target.
 type Meeting uint8

@@ -3,7 +3,7 @@ package conflict
 import (
 	"slices"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // RowLog is what one node's WAL shows about the order of a row's writes. It exists for rows that several nodes have written,

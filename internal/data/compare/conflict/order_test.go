@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 func proving(v Version, order ...Precedence) Version {

@@ -3,7 +3,7 @@ package conflict
 import (
 	"slices"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // Overwritten reports whether a write that no node has any more is nevertheless the row's last write. This can happen with

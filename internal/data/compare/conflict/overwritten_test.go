@@ -3,7 +3,7 @@ package conflict
 import (
 	"testing"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 const minuteInMicros = 60_000_000

@@ -3,7 +3,7 @@ package conflict
 import (
 	"slices"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // Parting is what the caller knows about a time for which the WAL is gone. Holder had every row written before At, and has

@@ -6,7 +6,7 @@ import (
 	"math/big"
 	"slices"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // A delta-apply column is a sum: each node adds to its own value the difference that a transaction has made. So no

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // deposit is a transaction whose LSN is its commit time.

@@ -1,6 +1,6 @@
 package conflict
 
-import "healer/internal/data/keyset"
+import "healer/internal/sql/keyset"
 
 // Obstacle is the reason why an unsent transaction of a deposed primary is not applied; empty if it can be applied.
 type Obstacle string

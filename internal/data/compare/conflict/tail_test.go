@@ -3,7 +3,7 @@ package conflict
 import (
 	"testing"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 func TestTailIsJudged(t *testing.T) {

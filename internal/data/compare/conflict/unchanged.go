@@ -1,9 +1,9 @@
 package conflict
 
 import (
-	"time" //nolint:depguard // callers give times in this type; no clock is read
+	"time"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // This file draws conclusions from the returned node's WAL alone. If that node has not written a row since its history diverged

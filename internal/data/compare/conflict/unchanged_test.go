@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // rewritten is a version after a rewrite of its table at that time: only a log still dates it.

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
 )
 
 // Beyond its limit a History forgets the rows that were written longest ago, and says from when on it is complete.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // The node is n1. The floor is transaction 500, committed at time 50.

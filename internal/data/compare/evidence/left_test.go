@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/schema"
 )
 
 // The changes of a row come at the times 1, 2 and so on, and the third is the node's own write. Each is a value, "=" for a TOAST

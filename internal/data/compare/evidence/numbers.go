@@ -7,9 +7,9 @@ import (
 	"strconv"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // sequencesSQL selects the sequences that have been used and that fill a column of the tables $1, or of their partition

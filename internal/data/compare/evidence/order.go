@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // mostOrders limits the number of rows for which a History remembers the order of writes, at about 150 bytes each. Up to twice

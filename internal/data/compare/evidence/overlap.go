@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"healer/internal/data/keyset"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

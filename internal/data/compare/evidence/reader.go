@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
 )
 
 // reader adds one range of WAL to a History.

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // WithRecent lets h answer Unfollowed from the end of the node's WAL, which open reads. It returns h.

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // The operations that store a row without being a real write to it. The catalogs do not list these transactions, but each

@@ -7,9 +7,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // VersionOf returns the select list that ReadVersions expects, for a row with the alias t and its key with the alias k. xmin

@@ -7,7 +7,7 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/postgres/engine"
 	"healer/topology"
 )

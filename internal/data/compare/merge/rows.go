@@ -8,7 +8,7 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

@@ -11,8 +11,8 @@ import (
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
 	"healer/internal/data/compare/rowsync"
-	"healer/internal/data/keyset"
 	"healer/internal/mesh"
+	"healer/internal/sql/keyset"
 	"healer/postgres/engine"
 	"healer/topology"
 )

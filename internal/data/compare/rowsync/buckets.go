@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/integrity"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

@@ -3,7 +3,7 @@ package rowsync
 import (
 	"testing"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // An index is called corrupt only if two passes find the very same row versions.

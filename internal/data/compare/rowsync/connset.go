@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 )
 
 // connSet holds one connection to each node. Each connection is used by one goroutine at a time.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // Hashing a row in a sequential scan is about thirty times faster than sending its key to the server and looking it up. So if

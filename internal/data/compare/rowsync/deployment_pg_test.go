@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 )
 
 // A schema change gives a row its converted value while a comparison runs, and creates its replication origin only then. That

@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 )
 
 // TestSumsSeeWhatXORHides: two copies of one row on one node, two of another on the other. By XOR

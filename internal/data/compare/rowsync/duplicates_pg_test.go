@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/keyset"
 )
 
 // Of two rows with one unique value the later one stays, also if only one of them is asked for.

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"healer/internal/concurrent/parallel"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -11,8 +11,8 @@ import (
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/server/access"
 	"healer/internal/mesh"
-	"healer/internal/primary/quorum"
-	"healer/internal/primary/term"
+	"healer/internal/rules/quorum"
+	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/topology"
 )

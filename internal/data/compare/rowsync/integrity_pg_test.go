@@ -12,10 +12,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
-	"healer/internal/data/server/db"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
 )
 
 const (

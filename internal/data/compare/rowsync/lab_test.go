@@ -12,9 +12,9 @@ import (
 	"go.uber.org/goleak"
 
 	"healer/internal/data/repair/gate"
-	"healer/internal/data/server/db"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/db"
 	"healer/topology"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // tally is how many copies of a row a node has. Copies have no identity, so the sum of their xmin values, in versions, shows

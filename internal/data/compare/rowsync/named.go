@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // namesRows reports whether the Spec lists keys that identify rows, and the table has no row filter that makes some rows

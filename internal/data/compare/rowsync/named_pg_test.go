@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // TestNamedRows compares only the rows that are named, by a key in any order, after what is on its way has

@@ -9,8 +9,8 @@ import (
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/server/db"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/db"
 )
 
 // TestRepairsInTwoDatabases: the databases of a server share its replication origins, and a repair waits

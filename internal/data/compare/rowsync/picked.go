@@ -12,8 +12,8 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // mostRecent limits how many recently written rows of a table are compared by key. The others are found by the table scan.

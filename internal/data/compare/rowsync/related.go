@@ -7,7 +7,7 @@ import (
 
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/repair/integrity"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

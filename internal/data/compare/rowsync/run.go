@@ -10,8 +10,8 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/mesh"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

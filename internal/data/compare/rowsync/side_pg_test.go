@@ -10,8 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"healer/internal/data/server/schema"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/schema"
 )
 
 // shape is a kind of table: how each node creates it, its key, and values of its columns as SQL

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"healer/internal/data/keyset"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/keyset"
 )
 
 func namedRows(name string, from, to int) Spec {

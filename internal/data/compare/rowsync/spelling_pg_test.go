@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // A scan names a row as the WAL does, by the output of its key's type. The key that earlier versions have stored, a

@@ -8,8 +8,8 @@ import (
 
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/mesh"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

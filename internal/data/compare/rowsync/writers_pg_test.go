@@ -11,10 +11,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/compare/evidence"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/db"
 	"healer/topology"
 )
 

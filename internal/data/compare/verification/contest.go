@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/repairs/permit"
+	"healer/internal/sql/keyset"
 )
 
 // takeContested returns the rows to compare first. While the comparison is behind, that is every row that several nodes have

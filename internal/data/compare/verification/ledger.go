@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -12,11 +12,11 @@ import (
 
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/repair/repairs"
 	"healer/internal/data/repair/repairs/permit"
 	"healer/internal/mesh"
+	"healer/internal/sql/keyset"
 	"healer/postgres/engine"
 	"healer/topology"
 )

@@ -2,7 +2,7 @@ package verification
 
 import (
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // mostOwed limits how many OwedRow values are saved.

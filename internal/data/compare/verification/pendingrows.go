@@ -13,8 +13,8 @@ import (
 
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/repairs/permit"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

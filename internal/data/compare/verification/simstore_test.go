@@ -10,9 +10,9 @@ import (
 
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/server/wal"
 	"healer/internal/mesh"
+	"healer/internal/sql/keyset"
 	"healer/postgres/engine"
 	"healer/topology"
 )

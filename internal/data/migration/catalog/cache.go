@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 )
 
 // Most of the time of reading a schema goes into generating the SQL definitions of table parts: columns, indexes, constraints and

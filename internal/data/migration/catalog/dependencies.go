@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 )
 
 // The OIDs of system catalogs, which are the same on every server.

@@ -3,7 +3,7 @@ package catalog
 import (
 	"strings"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 )
 
 // Each query selects class, oid, sub, parent_class, parent and parent_sub, then kind, name, definition and shape (for

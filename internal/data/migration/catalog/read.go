@@ -12,7 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 )
 
 // ErrBusy means that the schema is being changed, and can be read once that change has been committed.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"healer/internal/data/migration/catalog"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 )
 
 // build creates an index or a constraint. On a table with rows it avoids blocking writers, wherever PostgreSQL allows that.

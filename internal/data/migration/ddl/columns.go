@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"healer/internal/data/migration/catalog"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 )
 
 func (m *match) altering() string { return "ALTER TABLE " + m.up.ref() + " ALTER COLUMN " + m.ref() }

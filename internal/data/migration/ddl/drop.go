@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"healer/internal/data/migration/catalog"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 )
 
 // dependentsFirst calls drop for the chosen objects, each after those that depend on it.

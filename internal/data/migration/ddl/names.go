@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"healer/internal/data/migration/catalog"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 )
 
 // nameSlot is a name that only one object can have at a time.

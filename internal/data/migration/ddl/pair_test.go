@@ -17,10 +17,10 @@ import (
 
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
-	"healer/internal/data/server/db"
+	"healer/internal/data/migration/randomddl"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/lab/randomddl"
+	"healer/internal/sql/db"
 )
 
 func start(t *testing.T, major int) *localpg.Server {

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"healer/internal/data/migration/catalog"
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 )
 
 // Settings returns the settings for a session that runs the statements of changes.

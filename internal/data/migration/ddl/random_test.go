@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"healer/internal/data/migration/randomddl"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/lab/randomddl"
 )
 
 // HEALER_DDL_SEEDS=100-199 tries other seeds.

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"healer/internal/data/migration/catalog"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 )
 
 // adjust alters the settings in which the object differs from the origin's version. is has its state at that point of the plan.

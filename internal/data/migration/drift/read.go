@@ -10,7 +10,7 @@ import (
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -17,9 +17,9 @@ import (
 	"healer/internal/data/migration/dropped"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/repair/repairs/saved"
-	"healer/internal/data/server/db"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/db"
 	"healer/topology"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"healer/internal/data/migration/ddl"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/owner"
+	"healer/internal/sql/db"
 )
 
 // make runs the SQL of schema changes on the target, each as the role that owns its object.

@@ -15,9 +15,9 @@ import (
 	"healer/internal/data/migration/ddl"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/repair/repairs/saved"
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/owner"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"healer/internal/data/migration/ddl"
 	"healer/internal/data/repair/gate"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"healer/internal/data/migration/catalog"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 )
 
 // columns returns the columns to restore.

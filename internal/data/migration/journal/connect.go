@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"healer/internal/concurrent/parallel"
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 )
 
 // unpackSQL reverses compress for the base64 text %[2]s, and runs the result. PostgreSQL has no function that decompresses.

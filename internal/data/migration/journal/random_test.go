@@ -10,8 +10,8 @@ import (
 
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/journal/journaltest"
+	"healer/internal/data/migration/randomddl"
 	"healer/internal/lab/localpg/pgtest"
-	"healer/internal/lab/randomddl"
 	"healer/postgres"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"healer/internal/data/migration/journal"
 	"healer/internal/data/migration/journal/journaltest"
-	"healer/internal/data/server/db"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/sql/db"
 	"healer/topology"
 )
 

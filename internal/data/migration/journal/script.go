@@ -13,7 +13,7 @@ import (
 	"io/fs"
 	"strings"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 )
 
 //go:embed sql/*.sql

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

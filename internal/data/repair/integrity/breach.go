@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

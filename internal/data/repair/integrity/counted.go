@@ -10,9 +10,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // An application that computes max(id) + 1 can give the same key to two different things, just as a sequence on each node

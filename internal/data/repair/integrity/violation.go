@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 )
 
 // Violation is the error for a write that would break a foreign key. It wraps the error that PostgreSQL would have

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"healer/internal/data/repair/gate"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 )
 
 // mostAnnounced limits the number of versions that an agent remembers. When it is exceeded, all are forgotten.

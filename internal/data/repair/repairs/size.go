@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"healer/internal/data/repair/repairs/permit"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
 )

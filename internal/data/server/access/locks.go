@@ -3,7 +3,7 @@ package access
 import (
 	"context"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 	"healer/postgres"
 	"healer/topology"
 )

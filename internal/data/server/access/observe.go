@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/postgres"
 )
 

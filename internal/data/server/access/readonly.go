@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/postgres"
 )
 

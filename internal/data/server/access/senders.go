@@ -11,7 +11,7 @@ import (
 
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/server/wal"
-	"healer/internal/primary/quorum"
+	"healer/internal/rules/quorum"
 	"healer/postgres"
 	"healer/topology"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/postgres"
 )
 

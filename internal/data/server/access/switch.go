@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/topology"
 )

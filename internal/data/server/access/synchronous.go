@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/primary/term"
+	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"

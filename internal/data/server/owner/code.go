@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 )
 
 // Code is a function, operator or rule that another role controls, and that PostgreSQL would run with Healer's privileges when

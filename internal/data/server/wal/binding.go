@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

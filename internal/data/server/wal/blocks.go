@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 	"healer/topology"
 )
 

@@ -7,7 +7,7 @@ import (
 	"math"
 	"time"
 
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 	"healer/topology"
 )
 

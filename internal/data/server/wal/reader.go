@@ -7,7 +7,7 @@ import (
 	"io"
 	"iter"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

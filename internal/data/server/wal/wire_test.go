@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pglogrepl"
 	"pgregory.net/rapid"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/integrity"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

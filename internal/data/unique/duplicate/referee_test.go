@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
 )
 
 // n1 deletes its own row while the duplicate is being settled. That must not cost n2's row with the same key.

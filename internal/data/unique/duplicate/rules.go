@@ -6,7 +6,7 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/repair/gate"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

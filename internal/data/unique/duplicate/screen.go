@@ -8,9 +8,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/carry/apply"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/integrity"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

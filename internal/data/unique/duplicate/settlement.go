@@ -9,9 +9,9 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

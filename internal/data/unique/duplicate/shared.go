@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // findSharedNumbers flags the rivals whose key two nodes have each given to a different row. It looks at all nodes, because the

@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/repair/integrity"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/unique/duplicate"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -9,12 +9,12 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/repair/integrity"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/unique/duplicate"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // Until the rows are combined on its node, a client may still update the row that will be removed. Both rows are the same

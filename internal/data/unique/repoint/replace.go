@@ -9,12 +9,12 @@ import (
 	"strings"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/repair/integrity"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/unique/duplicate"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // errChanged is why a row is left to the next pass over the nodes.

@@ -5,7 +5,7 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/repair/gate"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 )
 
 // versionsOf returns what is saved before children of one table are written.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/unique/duplicate"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // swap is a fast path for replace. It handles the first rows that are unchanged since their review, with one round trip for

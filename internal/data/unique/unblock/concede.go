@@ -10,7 +10,7 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/integrity"
+	"healer/internal/sql/keyset"
 )
 
 // Free removes rows from survivors whose apply workers are failing, if those rows may be the cause. For example, one survivor

@@ -9,7 +9,7 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 func wrote(at int64, author string) keyset.Stamp { return keyset.Stamp{At: at, Author: author} }

@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // maxIncoming limits how many rows of one table in one transaction are checked, separately for new rows and for rows that get

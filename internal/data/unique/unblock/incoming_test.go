@@ -4,9 +4,9 @@ import (
 	"slices"
 	"testing"
 
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/schema"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // TestIncomingCollides: a row of the receiver does not block the change of the same row,

@@ -13,9 +13,9 @@ import (
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // audited is a row with what the nodes' WAL shows about its delta-apply columns.

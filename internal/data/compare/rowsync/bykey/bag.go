@@ -6,9 +6,9 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // Tables without a key are compared as bags (multisets): every survivor must have the same number of copies of each row that

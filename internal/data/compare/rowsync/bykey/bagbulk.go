@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/integrity"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // addedAtOnce is how many rows one statement adds to a table without a key. It is large because each statement scans the table.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strconv"
 
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
 )
 
 // Begin opens a transaction that is not replicated, with the origin and commit time of the write by. It is for repairs that

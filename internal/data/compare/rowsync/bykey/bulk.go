@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/repair/integrity"
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/repair/gate"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 )
 
 // This file handles tables whose conflicts are resolved by column. An apply worker stores whole rows, so a change to one

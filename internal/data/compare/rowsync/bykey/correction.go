@@ -9,10 +9,10 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/repair/integrity"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // Decision is an examined row with the decision about it.

@@ -6,7 +6,7 @@ import (
 
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // stillDisputed returns those of the disputed rows for which the nodes' whole histories must be read. After an ordinary

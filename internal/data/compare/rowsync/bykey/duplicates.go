@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/integrity"
+	"healer/internal/sql/keyset"
 )
 
 // Two live nodes may each have a different row with the same unique value, so that neither can be given the other's row. The

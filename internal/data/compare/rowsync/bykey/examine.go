@@ -8,7 +8,7 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // Examine finds out when the versions that were just read were really written, and when missing rows were deleted. It must

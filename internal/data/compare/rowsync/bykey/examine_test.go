@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // A row that its author has and all others lack was deleted by them; but not if one of

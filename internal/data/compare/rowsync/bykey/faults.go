@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/db"
+	"healer/internal/sql/db"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

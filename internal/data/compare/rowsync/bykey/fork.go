@@ -9,7 +9,7 @@ import (
 
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 // This file handles the special cases of reconciling the rows of two histories.

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"healer/internal/concurrent/parallel"
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/integrity"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

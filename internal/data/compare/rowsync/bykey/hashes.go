@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
-	"healer/internal/data/server/db"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 )
 
 // WithHashes returns a policy under which rows count as equal if their 64-bit hashes match, as in the comparison of a whole

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 )
 
 type separation struct {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

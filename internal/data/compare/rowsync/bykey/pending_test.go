@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

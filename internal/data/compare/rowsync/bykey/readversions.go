@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // ReadVersions reads rows on one node: a version for each of the keys.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

@@ -3,7 +3,7 @@ package bykey
 import (
 	"slices"
 
-	"healer/internal/data/keyset"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

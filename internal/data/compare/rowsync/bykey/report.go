@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/data/compare/conflict"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 	"healer/topology"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
-	"healer/internal/data/keyset"
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/keyset"
+	"healer/internal/sql/schema"
 )
 
 // A table that the gap has truncated is compared as a whole.

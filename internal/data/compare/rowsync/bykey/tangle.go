@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"healer/internal/data/server/schema"
+	"healer/internal/sql/schema"
 )
 
 // Rows that have swapped unique values, or that reference each other, cannot be repaired one at a time, because each blocks or

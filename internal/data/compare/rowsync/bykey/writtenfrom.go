@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/data/server/db"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/db"
 	"healer/topology"
 )
 

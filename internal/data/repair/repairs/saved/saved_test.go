@@ -12,8 +12,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"healer/internal/data/keyset"
 	"healer/internal/data/repair/gate"
+	"healer/internal/sql/keyset"
 	"healer/topology"
 )
 

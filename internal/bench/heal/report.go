@@ -1,0 +1,98 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"healer/internal/bench/bench"
+	"healer/internal/bench/figures"
+	"healer/internal/text/plot"
+)
+
+func (o options) setting() figures.Setting {
+	return figures.Setting{RTT: milliseconds(o.rtt), Touched: o.touched}
+}
+
+// file adds the setting to the name of a file, so that each setting has its own.
+func (o options) file(path string) string {
+	ext := filepath.Ext(path)
+	name := strings.TrimSuffix(path, ext)
+	if o.rtt > 0 {
+		name += fmt.Sprintf("-%gms", milliseconds(o.rtt))
+	}
+	if o.touched > 1 {
+		name += fmt.Sprintf("-%dtables", o.touched)
+	}
+	return name + ext
+}
+
+func summarize(rounds []round, o options) figures.Healing {
+	r := figures.Healing{Runs: len(rounds), Rows: o.rows, Nodes: o.nodes, Durable: o.durable, Setting: o.setting(), Phases: map[string]figures.Spread{}, Totals: []float64{}}
+	phases := map[string][]float64{}
+	for _, x := range rounds {
+		if !x.converged {
+			continue
+		}
+		r.ConvergedRuns++
+		r.Totals = append(r.Totals, milliseconds(x.total))
+		for _, n := range figures.Phases() {
+			phases[n] = append(phases[n], milliseconds(x.phases[n]))
+		}
+	}
+	r.Converged = r.ConvergedRuns == r.Runs
+	r.P50, r.P99, r.Max = percentile(r.Totals, 50), percentile(r.Totals, 99), percentile(r.Totals, 100)
+	for n, all := range phases {
+		r.Phases[n] = figures.Spread{P50: percentile(all, 50), P99: percentile(all, 99)}
+	}
+	return r
+}
+
+// percentile returns the smallest value that p percent of all do not exceed (the nearest
+// rank); 0 without values.
+func percentile(all []float64, p float64) float64 {
+	if len(all) == 0 {
+		return 0
+	}
+	sorted := slices.Sorted(slices.Values(all))
+	rank := int(math.Ceil(p / 100 * float64(len(sorted))))
+	return sorted[max(rank, 1)-1]
+}
+
+// milliseconds rounds to one decimal.
+func milliseconds(d time.Duration) float64 {
+	return math.Round(float64(d)/float64(time.Millisecond)*10) / 10
+}
+
+// failed returns an error when a run did not converge.
+func failed(r figures.Healing) error {
+	if r.Converged {
+		return nil
+	}
+	return fmt.Errorf("%d of %d runs did not converge", r.Runs-r.ConvergedRuns, r.Runs)
+}
+
+// write writes the results and their plot.
+func write(r figures.Healing, o options) error {
+	return errors.Join(bench.Write(o.file(o.svg), svg(r)), figures.Save(o.file(o.out), r, o.docs))
+}
+
+// svg draws a bar for each phase, and the distribution of the totals.
+func svg(r figures.Healing) []byte {
+	bar := plot.Bar{Name: "median, with the 99th percentile"}
+	for _, n := range figures.Phases() {
+		bar.Values = append(bar.Values, r.Phases[n].P50)
+		bar.High = append(bar.High, r.Phases[n].P99)
+	}
+	return plot.Sheet(1,
+		plot.Bars{
+			Title: fmt.Sprintf("Phases of a healing, %d runs", r.Runs), Y: plot.Axis{Label: "ms"},
+			Groups: figures.Phases(), Bars: []plot.Bar{bar},
+		},
+		plot.Histogram{Title: "From the kill to recovery.verified", X: plot.Axis{Label: "ms"}, Y: plot.Axis{Label: "runs"}, Values: r.Totals},
+	)
+}

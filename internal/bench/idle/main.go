@@ -1,0 +1,75 @@
+// Command idle measures what Healer costs a cluster in which nothing happens: the
+// processor time of the agents and of the servers, the statements that the servers run,
+// and the WAL that they write. The same servers are measured without agents first, and
+// that is subtracted.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"healer/internal/bench/bench"
+	"healer/internal/bench/figures"
+)
+
+type options struct {
+	nodes         []int
+	length, rest  time.Duration
+	program, json string
+	docs          bool
+	major         int
+	// tables is how many the database has, and changes how many schema changes are timed.
+	tables, changes int
+	// before is an earlier program, which is measured first on the same servers.
+	before string
+}
+
+func main() { bench.Main(run) }
+
+func run(ctx context.Context, args []string, out io.Writer) error {
+	o, err := parse(args)
+	if err != nil {
+		return err
+	}
+	var r figures.Idle
+	for _, n := range o.nodes {
+		c, err := measure(ctx, o, n, out)
+		if err != nil {
+			return fmt.Errorf("%d nodes: %w", n, err)
+		}
+		r.Cases = append(r.Cases, c)
+	}
+	fmt.Fprint(out, r.Table())
+	return figures.Save(o.json, r, o.docs)
+}
+
+func parse(args []string) (o options, err error) {
+	nodes := ""
+	flags := flag.NewFlagSet("idle", flag.ContinueOnError)
+	flags.StringVar(&nodes, "nodes", "3,5", "sizes of the clusters, with commas")
+	flags.DurationVar(&o.length, "for", time.Minute, "how long each cluster is measured, without agents and with them")
+	flags.DurationVar(&o.rest, "settle", 20*time.Second, "how long agents run before they are measured")
+	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version; 0: the newest there is")
+	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
+	flags.StringVar(&o.before, "before", "", "an earlier healer, which is measured first on the same servers")
+	flags.IntVar(&o.tables, "tables", 1, "how many tables the database has")
+	flags.IntVar(&o.changes, "changes", 0, "run with schema.heal: auto, and afterwards time so many additive schema changes")
+	flags.StringVar(&o.json, "out", "bench/out/idle.json", "the file for the results")
+	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
+	if err := flags.Parse(args); err != nil {
+		return o, err
+	}
+	for n := range strings.SplitSeq(nodes, ",") {
+		size, err := strconv.Atoi(n)
+		if err != nil || size < 2 {
+			return o, fmt.Errorf("-nodes %s: give numbers of at least 2, with commas", nodes)
+		}
+		o.nodes = append(o.nodes, size)
+	}
+	return o, nil
+}
