@@ -134,7 +134,7 @@ linters:
           list-mode: lax
           files:
             - "${config-path}/{topology,control,docs}/**"
-            - "${config-path}/internal/{build,concurrent,file,text,rules,sql}/**"
+            - "${config-path}/internal/{build,codes,concurrent,file,text,rules,sql}/**"
             - "!$test"
           allow: [healer/topology, healer/internal/file, healer/internal/rules, healer/internal/sql]
           deny:
@@ -146,6 +146,7 @@ linters:
             - "${config-path}/internal/primary/**"
             - "!$test"
           allow:
+            - healer/internal/codes
             - healer/internal/concurrent
             - healer/internal/file
             - healer/internal/text
@@ -191,7 +192,7 @@ linters:
           allow: [
             bytes, cmp, crypto/sha256, encoding, errors, fmt, hash/crc32, maps, math$, math/big, regexp, slices, sort,
             strconv, strings, time, github.com/anishathalye/porcupine,
-            healer/topology, healer/planner, healer/internal/rules, healer/internal/primary,
+            healer/topology, healer/planner, healer/internal/codes, healer/internal/rules, healer/internal/primary,
             # For their types and their quoting.
             healer/events$, healer/events/schema, healer/chaos/history, healer/internal/sql,
             healer/internal/data/migration/catalog,

@@ -8,6 +8,7 @@ import (
 
 	"healer/control"
 	"healer/events"
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -187,7 +188,7 @@ func nodeReasons(n Node) (out []Reason) {
 			out = append(out, degraded(cause, "%s: not ready (%s): %s", n.Name, f.Code, f.Detail).remedy(f.Remedy))
 		case f.Code == topology.FindingUnreceived:
 			out = append(out, degraded(cause, "%s (%s)", f.Detail, f.Code).remedy(f.Remedy))
-		case degrades(f.Code):
+		case codes.Degrades(f.Code):
 			out = append(out, degraded(cause, "%s: %s (%s)", n.Name, f.Detail, f.Code).remedy(f.Remedy))
 		}
 	}
@@ -209,16 +210,6 @@ func subscriptionReasons(n Node) (out []Reason) {
 		}
 	}
 	return out
-}
-
-// degrades reports whether a cluster is not healthy with such a finding of a node, although the node is ready.
-// A disabled subscription is a reason by itself.
-func degrades(code string) bool {
-	return slices.Contains([]string{
-		topology.FindingLinkMissing, topology.FindingLinkUnknown, topology.FindingUnproven, "transactions_discarded", "clock",
-		"schema_differs", "table_unpublished", "roles_differ", "large_objects", "not_reproducible", "late_rows",
-		"ddl_unrecorded",
-	}, code)
 }
 
 // conditionReasons are the conditions that the detector found, without those that are

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/health/gossipkey"
+	"healer/internal/codes"
 )
 
 // Gossip is the state of the agent's gossip. A problem with it does not stop healing, but
@@ -68,7 +68,7 @@ func assessGossip(s Status) (out []Reason) {
 	if why := s.alone(); why != "" {
 		out = append(out, degraded("alone/"+s.Agent, "%s", why))
 	} else if r, differs := s.otherKey(); differs && len(s.Gossip.Missing) > 0 {
-		out = append(out, degraded("other_key", "gossip arrives from %s, but is not encrypted with the same key: %s", r.From, gossipkey.Remedy))
+		out = append(out, degraded("other_key", "gossip arrives from %s, but is not encrypted with the same key: %s", r.From, codes.Remedy("wrong_key")))
 	}
 	return out
 }
@@ -93,7 +93,7 @@ func (s Status) alone() string {
 	}
 	remedy := "Start the agents, and allow TCP and UDP to their gossip addresses (" + strings.Join(missing, "; ") + ")"
 	if _, differs := s.otherKey(); differs {
-		remedy = "Their gossip arrives, but is not encrypted with the same key: " + gossipkey.Remedy
+		remedy = "Their gossip arrives, but is not encrypted with the same key: " + codes.Remedy("wrong_key")
 	}
 	return fmt.Sprintf("%s: its agent has no contact with any other agent, although the servers of %s answer, so no node failure can be detected. %s",
 		s.Agent, strings.Join(answer, " and "), remedy)
@@ -102,7 +102,7 @@ func (s Status) alone() string {
 // otherKey finds gossip that the agent has lately refused for its encryption.
 func (s Status) otherKey() (GossipRefusal, bool) {
 	for _, r := range s.Gossip.Refused {
-		if gossipkey.Differs(r.Reason, s.At.Sub(r.Last)) {
+		if codes.KeysDiffer(r.Reason, s.At.Sub(r.Last)) {
 			return r, true
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/health/harm"
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -14,7 +14,7 @@ func assessHarm(s Status) (out []Reason) {
 	nodes := map[topology.Finding][]string{}
 	for _, n := range s.Nodes {
 		for _, f := range n.Findings {
-			if !harm.Is(f.Code) {
+			if !codes.Critical(f.Code) {
 				continue
 			}
 			nodes[f] = append(nodes[f], n.Name)

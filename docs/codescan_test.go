@@ -23,8 +23,8 @@ var codeShape = regexp.MustCompile(`^[a-z][a-z_]*[a-z]$`)
 type scan struct {
 	positions *token.FileSet
 	files     []*ast.File
-	// constants has the value of each constant, by "package.Name".
-	constants map[string]ast.Expr
+	// constants has the values of each constant, by "package.Name". Packages in different folders may have one name.
+	constants map[string][]ast.Expr
 	// parameters has the index of the code among a function's parameters, by "package.function".
 	parameters map[string]int
 	// found has one place in the source for each code.
@@ -34,7 +34,7 @@ type scan struct {
 // codesInSource returns the codes of the product, each with a place that uses it.
 func codesInSource(t *testing.T) map[string]string {
 	t.Helper()
-	s := scan{positions: token.NewFileSet(), constants: map[string]ast.Expr{}, parameters: map[string]int{}, found: map[string]string{}}
+	s := scan{positions: token.NewFileSet(), constants: map[string][]ast.Expr{}, parameters: map[string]int{}, found: map[string]string{}}
 	if err := filepath.WalkDir("..", s.parse); err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,8 @@ func (s *scan) declarations(pkg string, n ast.Node) {
 	switch n := n.(type) {
 	case *ast.ValueSpec:
 		for i, value := range n.Values {
-			s.constants[pkg+"."+n.Names[i].Name] = value
+			name := pkg + "." + n.Names[i].Name
+			s.constants[name] = append(s.constants[name], value)
 		}
 	case *ast.TypeSpec:
 		if fields, ok := n.Type.(*ast.StructType); ok { // a literal without field names is like a call
@@ -159,7 +160,9 @@ func (s *scan) record(pkg string, e ast.Expr) {
 	case *ast.Ident, *ast.SelectorExpr:
 		name := qualified(pkg, e)
 		home, _, _ := strings.Cut(name, ".")
-		s.record(home, s.constants[name])
+		for _, value := range s.constants[name] {
+			s.record(home, value)
+		}
 	}
 }
 

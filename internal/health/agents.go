@@ -10,7 +10,7 @@ import (
 
 	"healer/api"
 	"healer/config"
-	"healer/internal/health/gossipkey"
+	"healer/internal/codes"
 	"healer/internal/setup/listen"
 	"healer/topology"
 )
@@ -55,8 +55,8 @@ func agents(f Facts) []Finding {
 		if own, answers := f.Agents[m.Name]; answers {
 			remedy := fmt.Sprintf("allow TCP and UDP traffic to %s; the agent's log shows the address it listens on, "+
 				"which you can change with `listen` under %s in the configuration file", m.Gossip, m.Name)
-			if slices.ContainsFunc(own.Gossip.Refused, func(r api.GossipRefusal) bool { return gossipkey.Differs(r.Reason, own.At.Sub(r.Last)) }) {
-				remedy = "its messages arrive, but are encrypted with a different key: " + gossipkey.Remedy
+			if slices.ContainsFunc(own.Gossip.Refused, func(r api.GossipRefusal) bool { return codes.KeysDiffer(r.Reason, own.At.Sub(r.Last)) }) {
+				remedy = "its messages arrive, but are encrypted with a different key: " + codes.Remedy("wrong_key")
 			}
 			add(m.Name, Finding{
 				Code: "agent_unheard", Severity: Blocking,

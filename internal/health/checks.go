@@ -105,7 +105,7 @@ func table() []entry {
 func Examine(f Facts) []Finding {
 	out, names := run(f, doctor), append(f.Observation.Names(), "")
 	slices.SortStableFunc(out, func(a, b Finding) int {
-		return cmp.Or(slices.Index(names, a.Node)-slices.Index(names, b.Node), a.Severity.rank()-b.Severity.rank())
+		return cmp.Or(slices.Index(names, a.Node)-slices.Index(names, b.Node), rank(a.Severity)-rank(b.Severity))
 	})
 	if f.Config.Writers == config.WritersPrimary {
 		makeWritable(out)
@@ -128,7 +128,7 @@ func makeWritable(found []Finding) {
 func ByNode(f Facts) map[string][]topology.Finding {
 	out := map[string][]topology.Finding{}
 	for _, x := range run(f, status) {
-		out[x.Node] = append(out[x.Node], topology.Finding{Code: x.Code, Detail: x.Detail, Remedy: x.Remedy, Blocking: x.unready})
+		out[x.Node] = append(out[x.Node], topology.Finding{Code: x.Code, Detail: x.Detail, Remedy: x.Remedy, Blocking: x.Unready})
 	}
 	return out
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"healer/config"
-	"healer/internal/health/harm"
 	"healer/internal/primary/role"
 	"healer/internal/rules/quorum"
 	"healer/internal/sql/schema"
@@ -59,7 +58,7 @@ func noQuorum(f Facts, n topology.NodeState) []Finding {
 	if f.Config.Commit == config.CommitQuorum {
 		remedy += "; to continue without a quorum: healer quorum waive --dry-run"
 	}
-	return []Finding{{Node: n.Name, Code: harm.NoQuorum, Severity: Blocking, Detail: why, Remedy: remedy}}
+	return []Finding{{Node: n.Name, Code: "no_quorum", Severity: Blocking, Detail: why, Remedy: remedy}}
 }
 
 // quorumUnset reports a node whose commits should wait for other nodes but do not. Normally its agent sets

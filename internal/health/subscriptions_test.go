@@ -80,7 +80,7 @@ func TestSubscriptions(t *testing.T) {
 		c.spoil(obs)
 		f := observed(obs.Nodes...)
 		got := subscriptions(f, obs.Nodes[2])
-		if wrong := c.code != ""; wrong != (len(got) > 0) || wrong && (len(got) > 1 || got[0].Code != c.code || !strings.Contains(got[0].Remedy, c.remedy) || got[0].unready) {
+		if wrong := c.code != ""; wrong != (len(got) > 0) || wrong && (len(got) > 1 || got[0].Code != c.code || !strings.Contains(got[0].Remedy, c.remedy) || got[0].Unready) {
 			t.Errorf("%s: %+v", name, got)
 		}
 		if got := subscriptions(f, obs.Nodes[0]); len(got) > 0 {

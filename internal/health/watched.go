@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"healer/internal/health/harm"
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -17,7 +17,7 @@ func watched(f Facts, n topology.NodeState) []Finding {
 func watchedByAgent(f Facts, n topology.NodeState) (out []Finding) {
 	for _, own := range f.Agents[n.Name].Nodes {
 		if own.Name == n.Name {
-			out = ofNode(n, Blocking, slices.DeleteFunc(slices.Clone(own.Findings), func(x topology.Finding) bool { return !harm.Is(x.Code) })...)
+			out = ofNode(n, Blocking, slices.DeleteFunc(slices.Clone(own.Findings), func(x topology.Finding) bool { return !codes.Critical(x.Code) })...)
 			out = append(out, beforeFailover(n, own.Findings)...)
 		}
 	}
@@ -27,7 +27,7 @@ func watchedByAgent(f Facts, n topology.NodeState) (out []Finding) {
 // withheldTables warns of tables that a publication omits, if agents have not reported them: they assume that such a table is
 // replicated one way on purpose, or have not seen it.
 func withheldTables(f Facts, n topology.NodeState) (out []Finding) {
-	if slices.ContainsFunc(watchedByAgent(f, n), func(x Finding) bool { return x.Code == harm.TableWithheld }) {
+	if slices.ContainsFunc(watchedByAgent(f, n), func(x Finding) bool { return x.Code == "table_withheld" }) {
 		return nil
 	}
 	for _, o := range f.Offers {

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"healer/internal/concurrent/parallel"
-	"healer/internal/health/harm"
 	"healer/internal/mesh"
 	"healer/internal/sql/db"
 	"healer/internal/sql/schema"
@@ -177,7 +176,7 @@ func (o Offer) Finding(tables []topology.TableName) topology.Finding {
 	if len(tables) > len(quoted) {
 		list += ", ..."
 	}
-	f := topology.Finding{Code: harm.TableWithheld, Detail: fmt.Sprintf("%s does not receive the changes that %s makes to %s: ", o.To, o.From, Names(tables))}
+	f := topology.Finding{Code: "table_withheld", Detail: fmt.Sprintf("%s does not receive the changes that %s makes to %s: ", o.To, o.From, Names(tables))}
 	if len(o.Gone) == 0 {
 		f.Detail += "the cause is a table that is no longer in publication " + strings.Join(o.Subscription.Publications, " or ")
 		f.Remedy = fmt.Sprintf("on %s, create any table that was dropped, then run: ALTER PUBLICATION %s ADD TABLE %s; or, if the removal is intended, on %s: "+

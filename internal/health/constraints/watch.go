@@ -15,7 +15,6 @@ import (
 
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/repair/integrity"
-	"healer/internal/health/harm"
 	"healer/internal/mesh"
 	"healer/postgres"
 	"healer/topology"
@@ -165,7 +164,7 @@ func findings(all []integrity.Breach) (out []topology.Finding) {
 		for _, row := range b.Rows[:min(len(b.Rows), rowsNamed)] {
 			names = append(names, b.Name(row))
 		}
-		f := topology.Finding{Code: harm.ConstraintBroken, Detail: b.Problem() + ": " + strings.Join(names, "; "), Remedy: b.Remedy()}
+		f := topology.Finding{Code: "constraint_broken", Detail: b.Problem() + ": " + strings.Join(names, "; "), Remedy: b.Remedy()}
 		switch {
 		case len(names) == 0:
 			f.Detail += "the known violations are fixed, and the table is being scanned for more"

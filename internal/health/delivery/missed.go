@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"healer/internal/health/harm"
 	"healer/internal/sql/schema"
 	"healer/internal/subtables"
 	"healer/topology"
@@ -115,7 +114,7 @@ func (w *Watch) missedFindings(now time.Time) (out []topology.Finding) {
 	}) {
 		slices.SortFunc(tables[k], topology.TableName.Compare)
 		f := topology.Finding{
-			Code: harm.ChangesMissed, Detail: fmt.Sprintf("the rows of %s still have to be compared: %s", subtables.Names(tables[k]), k.cause),
+			Code: "changes_missed", Detail: fmt.Sprintf("the rows of %s still have to be compared: %s", subtables.Names(tables[k]), k.cause),
 			Remedy: "wait: the agent of " + w.node + " will compare the rows; its log shows the reason for any delay",
 		}
 		if k.differs {

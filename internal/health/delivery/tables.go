@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"healer/internal/health/harm"
 	"healer/internal/mesh"
 	"healer/internal/subtables"
 	"healer/postgres/engine"
@@ -180,7 +179,7 @@ func (w *Watch) readCopies(ctx context.Context, own *mesh.Group, held map[topolo
 }
 
 func copyFinding(link engine.Pair, tables []topology.TableName, failing bool) topology.Finding {
-	f := topology.Finding{Code: harm.CopyStuck, Detail: fmt.Sprintf("%s does not receive the changes that %s makes to %s: the initial table copy ",
+	f := topology.Finding{Code: "copy_stuck", Detail: fmt.Sprintf("%s does not receive the changes that %s makes to %s: the initial table copy ",
 		link.To, link.From, subtables.Names(tables))}
 	if failing {
 		f.Detail += "keeps failing"

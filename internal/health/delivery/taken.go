@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"healer/internal/health/harm"
 	"healer/topology"
 )
 
@@ -34,7 +33,7 @@ func (w *Watch) takenSlots(ctx context.Context, obs topology.Observation) (taken
 			continue
 		}
 		taken = append(taken, topology.Finding{
-			Code: harm.SlotTaken,
+			Code: "slot_taken",
 			Detail: fmt.Sprintf("%s is missing changes from %s: slot %s is being consumed by process %d (%s) instead of by its subscription",
 				slot.To, w.node, slot.Name, now.PID, now.Who),
 			Remedy: fmt.Sprintf("if that client is a restored copy of %s, run healer detach on it; "+
