@@ -136,7 +136,7 @@ linters:
             - "${config-path}/{topology,control,docs}/**"
             - "${config-path}/internal/{build,codes,concurrent,file,text,rules,sql}/**"
             - "!$test"
-          allow: [healer/topology, healer/internal/file, healer/internal/rules, healer/internal/sql]
+          allow: [healer/topology, healer/internal/codes, healer/internal/file, healer/internal/rules, healer/internal/sql]
           deny:
             - {pkg: healer/, desc: types and small tools know nothing of the layers above them}
         core:

@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"slices"
 
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 // maxPage bounds the answer of an agent: far above what the largest mesh, or the runs
@@ -78,7 +78,7 @@ func refusal(addr, status string, answer []byte) error {
 	if json.Unmarshal(answer, &p) != nil || p.Error == "" {
 		return fmt.Errorf("%s answered %s: is it the API of a healer agent?", addr, status)
 	}
-	return &topology.Fault{Class: topology.Permanent, Code: p.Code, Hint: p.Hint, Err: errors.New(p.Error)}
+	return codes.New(p.Code).Remedy(p.Hint).Errorf("%s", p.Error)
 }
 
 // fetch reads an agent's answer into out. is reports whether out looks like an answer of

@@ -14,7 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 // The limits of the server. Answers are small and made from memory, so a client that
@@ -132,11 +132,7 @@ func (s *Server) Start(ctx context.Context) error {
 }
 
 func listenFault(addr string, err error) error {
-	f := &topology.Fault{
-		Class: topology.Permanent, Code: "listen",
-		Err:  fmt.Errorf("the API cannot listen on %s: %w", addr, err),
-		Hint: "set this node's `api` in the configuration file to an address of this machine",
-	}
+	f := codes.New("listen").Errorf("the API cannot listen on %s: %w", addr, err)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		f.Code = "address_in_use"
 		f.Hint = "another process is using the port, perhaps another agent: stop it, or change this node's `api` in the configuration file"

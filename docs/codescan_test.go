@@ -17,7 +17,7 @@ import (
 var codeShape = regexp.MustCompile(`^[a-z][a-z_]*[a-z]$`)
 
 // scan finds the codes in the module's source. A code is a constant string that is
-//   - the value of a field named Code,
+//   - the argument of codes.New, or the value of a field named Code,
 //   - the argument for a parameter that is named code or is used as such a value, or
 //   - a constant that is named Code... or Finding..., or has one of the types in isCodeType.
 type scan struct {
@@ -90,6 +90,9 @@ func (s *scan) function(name string, parameters *ast.FieldList, whole ast.Node) 
 	for n := range ast.Preorder(whole) {
 		if field, ok := n.(*ast.KeyValueExpr); ok && lastName(field.Key) == "Code" {
 			codes = append(codes, lastName(field.Value))
+		}
+		if call, ok := n.(*ast.CallExpr); ok && qualified("", call.Fun) == "codes.New" {
+			codes = append(codes, lastName(call.Args[0]))
 		}
 	}
 	i := 0

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"healer/events"
+	"healer/internal/codes"
 	"healer/planner"
-	"healer/topology"
 )
 
 // leftOut returns the nodes that are not lost but that this run has not healed and compared: those that the final plan leaves
@@ -62,10 +62,8 @@ func Unverified(left []events.LeftOut) error {
 	for i, l := range left {
 		why[i] = l.Node + " was left out of it: " + l.Why
 	}
-	return &topology.Fault{
-		Code: left[0].Reason, Node: left[0].Node, Hint: left[0].Remedy,
-		Err: fmt.Errorf("the recovery is not complete on every node: %w", errors.New(strings.Join(why, "; "))),
-	}
+	return codes.New(left[0].Reason).On(left[0].Node).Remedy(left[0].Remedy).
+		Errorf("the recovery is not complete on every node: %w", errors.New(strings.Join(why, "; ")))
 }
 
 // announceResult publishes the result of a recovery: recovery.verified, or recovery.incomplete if a node was left out. Results

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"healer/events"
+	"healer/internal/codes"
 	"healer/planner"
 	"healer/topology"
 )
@@ -202,7 +203,7 @@ func (r *run) observe(ctx context.Context, p planner.Plan) (StepState, Result, e
 		return "", Result{}, err
 	}
 	if refusal != nil {
-		f := &topology.Fault{Code: string(refusal.Reason), Node: refusal.Node, Hint: refusal.Remedy, Err: refusal}
+		f := codes.New(string(refusal.Reason)).On(refusal.Node).Remedy(refusal.Remedy).Wrap(refusal)
 		switch {
 		// Yield instead of retrying: the next pass of the agent's main loop finds these conditions too, and the status shows them
 		// while they last.
@@ -214,13 +215,13 @@ func (r *run) observe(ctx context.Context, p planner.Plan) (StepState, Result, e
 		return "", Result{}, f
 	}
 	if next.ID != p.ID {
-		return "", Result{}, topology.Faultf(topology.Permanent, CodeWrongPlan,
-			"internal error: recovery %s of failed node %s was stopped, because planning it again gave a different recovery, %s; "+
-				"report a bug, with the output of `healer recovery show last`", p.ID, p.Node, next.ID)
+		return "", Result{}, codes.New(CodeWrongPlan).Errorf("internal error: recovery %s of failed node %s was "+
+			"stopped, because planning it again gave a different recovery, %s; report a bug, "+
+			"with the output of `healer recovery show last`", p.ID, p.Node, next.ID)
 	}
 	if !next.Fenced && !newFences(p, next) {
-		return "", Result{}, topology.Faultf(topology.Transient, CodeNotFenced,
-			"the recovery is waiting for the apply workers of the subscriptions to the failed node %s to exit; "+
+		return "", Result{}, codes.New(CodeNotFenced).Transient().
+			Errorf("the recovery is waiting for the apply workers of the subscriptions to the failed node %s to exit; "+
 				"Healer has disabled those subscriptions and tries again by itself, so do not enable them", p.Node)
 	}
 	r.mu.Lock()
@@ -266,9 +267,9 @@ func (r *run) adoptNewPlan() {
 		delete(r.out, s.ID)
 		if r.rounds >= maxRounds {
 			o.State = StepFailed
-			o.Err = topology.Faultf(topology.Transient, CodeNotFenced,
-				"could not stop all replication from the failed node %s: after each of %d attempts, another subscription to it was enabled; "+
-					"stop whatever creates or enables these subscriptions", next.Node, r.rounds)
+			o.Err = codes.New(CodeNotFenced).Transient().Errorf("could not stop all replication from the failed node "+
+				"%s: after each of %d attempts, another subscription to it was enabled; "+
+				"stop whatever creates or enables these subscriptions", next.Node, r.rounds)
 			r.out[s.ID] = o
 		}
 	}

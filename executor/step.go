@@ -10,6 +10,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"healer/internal/codes"
 	"healer/planner"
 	"healer/topology"
 )
@@ -58,7 +59,8 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	}
 	h, ok := r.cfg.Handlers[s.Kind]
 	if !ok {
-		return "", Result{}, topology.Faultf(topology.Permanent, "unknown_step", "internal error: this version of Healer cannot run a plan step of type %q; report a bug", s.Kind)
+		return "", Result{}, codes.New("unknown_step").
+			Errorf("internal error: this version of Healer cannot run a plan step of type %q; report a bug", s.Kind)
 	}
 	done, evidence, err := h.Check(ctx, p, s)
 	if err != nil {
@@ -89,11 +91,10 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 	case err != nil:
 		return "", res, fmt.Errorf("the plan's step %q has run, but its result cannot be checked; it is safe to repeat: %w", s.Kind, err)
 	case !done:
-		return "", res, &topology.Fault{
-			Class: topology.Transient, Code: CodeNotDone, Node: s.Node,
-			Err: fmt.Errorf("the plan's step %q reported no error, but did not take effect%s; "+
-				"check whether something else changes the node's replication slots or subscriptions", s.Kind, strings.TrimSuffix(": "+evidence, ": ")),
-		}
+		return "", res, codes.New(CodeNotDone).On(s.Node).Transient().
+			Errorf("the plan's step %q reported no error, but did not take effect%s; check whether something else "+
+				"changes the node's replication slots or subscriptions",
+				s.Kind, strings.TrimSuffix(": "+evidence, ": "))
 	}
 	return StepDone, res, nil
 }
@@ -164,10 +165,9 @@ func (r *run) lostOf(p planner.Plan, s planner.Step) *topology.Fault {
 			if r.rules.joinsAnew {
 				hint = "the run starts again when " + n + " is back"
 			}
-			return &topology.Fault{
-				Class: topology.Transient, Code: CodeNodeLost, Node: n, Hint: hint,
-				Err: fmt.Errorf("the step %q of Healer's plan was aborted, because that step needs node %s, which has just failed", s.Kind, n),
-			}
+			return codes.New(CodeNodeLost).On(n).Transient().Remedy(hint).
+				Errorf("the step %q of Healer's plan was aborted, because that step needs node %s, "+
+					"which has just failed", s.Kind, n)
 		}
 	}
 	return nil
@@ -238,10 +238,8 @@ func classifyFailure(parent, step context.Context, s planner.Step, last error) (
 	case topology.ClassOf(last) == topology.Conflict:
 		return StepYielded, last
 	case step.Err() != nil && codeOf(last) != CodeNodeLost:
-		return StepFailed, &topology.Fault{
-			Class: topology.Transient, Code: CodeDeadline, Node: s.Node, Hint: hintOf(last),
-			Err: fmt.Errorf("the plan's step %q timed out after repeated attempts; the last error was: %w", s.Kind, last),
-		}
+		return StepFailed, codes.New(CodeDeadline).On(s.Node).Transient().Remedy(hintOf(last)).
+			Errorf("the plan's step %q timed out after repeated attempts; the last error was: %w", s.Kind, last)
 	default:
 		return StepFailed, last
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -102,9 +103,8 @@ func (w World) Unproven(node string) bool {
 // returns false for any other node.
 func (w World) Doubt(node string) (topology.Finding, bool) {
 	c, _ := w.check(node)
-	out := topology.Finding{
-		Code: topology.FindingUnproven, Detail: "the node was promoted, and is being checked for lost transactions", Remedy: "wait a few seconds",
-	}
+	out := codes.New(topology.FindingUnproven).
+		Findingf("the node was promoted, and is being checked for lost transactions")
 	if away := strings.Join(w.Memory[node].Proof.Unasked, " and "); !w.unchecked(node) {
 		out.Detail = "the node was promoted, and cannot be checked for lost transactions until Healer can reach " + away
 		out.Remedy = "start " + away + ", or drop a node that is gone permanently: healer node drop NODE --dry-run"

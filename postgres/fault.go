@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/postgres/session"
 	"healer/topology"
 )
@@ -93,15 +94,15 @@ func Wrap(node string, err error) error {
 		if pg.Code == "55000" && pg.Routine == "error_commit_ts_disabled" {
 			r.hint = "set track_commit_timestamp = on, and restart the server"
 		}
-		return &topology.Fault{Class: r.class, Code: pg.Code, Node: node, Hint: r.hint, Err: err}
+		return codes.New(pg.Code).On(node).Class(r.class).Remedy(r.hint).Wrap(err)
 	case errors.Is(err, context.Canceled):
 		return err
 	case connectionLost(err):
-		return &topology.Fault{Class: topology.Transient, Code: "network", Node: node, Hint: networkHint(err), Err: err}
+		return codes.New("network").On(node).Transient().Remedy(networkHint(err)).Wrap(err)
 	case errors.Is(err, context.DeadlineExceeded):
 		return err
 	default:
-		return &topology.Fault{Class: topology.Permanent, Code: "client", Node: node, Err: err}
+		return codes.New("client").On(node).Wrap(err)
 	}
 }
 

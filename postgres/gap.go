@@ -2,9 +2,9 @@ package postgres
 
 import (
 	"context"
-	"fmt"
 	"hash/fnv"
 
+	"healer/internal/codes"
 	"healer/postgres/mark"
 	"healer/topology"
 )
@@ -26,8 +26,8 @@ func waitingBriefly() Query {
 // the rows written since that LSN still have to be verified. The change is atomic and safe to repeat.
 func (s *Server) MarkGap(ctx context.Context, lost string, from, to topology.LSN) (topology.GapMark, error) {
 	if to < from {
-		return topology.GapMark{}, topology.Faultf(topology.Permanent, "gap_backwards", "internal error: the range of transactions to recover from %s ends at LSN %v, "+
-			"before its start at %v (please report this as a bug)", lost, to, from)
+		return topology.GapMark{}, codes.New("gap_backwards").Errorf("internal error: the range of transactions to "+
+			"recover from %s ends at LSN %v, before its start at %v (please report this as a bug)", lost, to, from)
 	}
 	made := topology.GapMark{Origin: lost, From: from, To: to, Mark: mark.Gap(s.Database(), lost, from, to)}
 	if first, err := s.MarkFirst(ctx, mark.GapsOf(s.Database(), lost), made.Mark); err != nil || first {
@@ -73,10 +73,9 @@ func (s *Server) UnmarkGap(ctx context.Context, lost string, to topology.LSN) er
 		}
 		for _, g := range old {
 			if g.To > to {
-				return &topology.Fault{
-					Class: topology.Conflict, Code: "gap_grew", Node: s.name,
-					Err: fmt.Errorf("the recovery of %s is not finished yet: another agent or command is replaying its transactions up to LSN %v, and this run has verified them only up to %v; wait for it to finish", lost, g.To, to),
-				}
+				return codes.New("gap_grew").On(s.name).Conflict().Errorf("the recovery of %s is not finished yet: "+
+					"another agent or command is replaying its transactions up to LSN %v, "+
+					"and this run has verified them only up to %v; wait for it to finish", lost, g.To, to)
 			}
 			if err := DropMark(ctx, tx, g.Mark); err != nil {
 				return err

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -89,11 +90,10 @@ func (s *Server) blocking(ctx context.Context, pid uint32) func() blockers {
 
 // fault names the sessions that hold the lock.
 func (h blockers) fault(node string, err error) *topology.Fault {
-	f := &topology.Fault{
-		Class: topology.Transient, Code: CodeLocked, Node: node,
-		Hint: "on " + node + ": SELECT pid, pg_blocking_pids(pid) FROM pg_locks WHERE NOT granted shows who holds the lock; terminate that session, or wait for it",
-		Err:  fmt.Errorf("a table on %s is locked: %w", node, err),
-	}
+	f := codes.New(CodeLocked).On(node).Transient().
+		Remedyf("on %s: SELECT pid, pg_blocking_pids(pid) FROM pg_locks WHERE NOT granted shows who holds the lock; "+
+			"terminate that session, or wait for it", node).
+		Errorf("a table on %s is locked: %w", node, err)
 	if len(h.By) == 0 {
 		return f
 	}

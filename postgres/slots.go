@@ -3,9 +3,9 @@ package postgres
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -155,11 +155,9 @@ func Pause(ctx context.Context, d time.Duration) error {
 }
 
 func noSlot(node, name string) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "slot_missing", Node: node,
-		Hint: "the node's agent creates missing recovery slots; a node whose slot is missing may need a rebuild",
-		Err:  fmt.Errorf("replication slot %q: %w", name, ErrNoSlot),
-	}
+	return codes.New("slot_missing").On(node).
+		Remedy("the node's agent creates missing recovery slots; a node whose slot is missing may need a rebuild").
+		Errorf("replication slot %q: %w", name, ErrNoSlot)
 }
 
 // ErrNoSlot is in the chain of errors about a slot that does not exist.

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"healer/control"
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 // Member is one configured agent.
@@ -187,10 +187,9 @@ func (c Config) withAddress(ctx context.Context) (Config, error) {
 	own, _ := c.member(c.Self)
 	at, err := resolve(ctx, own.Addr)
 	if err != nil {
-		return c, &topology.Fault{
-			Class: topology.Permanent, Code: "gossip_address", Node: c.Self, Err: err,
-			Hint: "set nodes[" + c.Self + "].gossip to host:port of this host",
-		}
+		return c, codes.New("gossip_address").On(c.Self).
+			Remedyf("set nodes[%s].gossip to host:port of this host", c.Self).
+			Wrap(err)
 	}
 	c.Bind, c.Reached = at, at
 	return c, nil
@@ -203,11 +202,10 @@ func (c Config) listen() (memberlist.NodeAwareTransport, error) {
 	}
 	t, err := openSockets(c.Bind, c.Log)
 	if err != nil {
-		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: "gossip_bind", Node: c.Self, Err: err,
-			Hint: fmt.Sprintf("the agent gossips on %s, TCP and UDP: stop what listens there (ss -lntup 'sport = :%d'), "+
-				"or set nodes[%s].gossip to an address of this host", c.Bind, c.Bind.Port(), c.Self),
-		}
+		return nil, codes.New("gossip_bind").On(c.Self).
+			Remedyf("the agent gossips on %s, TCP and UDP: stop what listens there (ss -lntup 'sport = :%d'), "+
+				"or set nodes[%s].gossip to an address of this host", c.Bind, c.Bind.Port(), c.Self).
+			Wrap(err)
 	}
 	return t, nil
 }

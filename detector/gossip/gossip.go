@@ -17,7 +17,7 @@ import (
 
 	"healer/control"
 	"healer/detector"
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 // Gossip implements detector.Gossip. It is safe for concurrent use.
@@ -92,10 +92,7 @@ func (g *Gossip) Start(ctx context.Context, in detector.Inbox) error {
 	mc.Transport, mc.Delegate, mc.Events, mc.Alive = guarded, delegate{g}, delegate{g}, delegate{g}
 	g.list, err = memberlist.Create(mc)
 	if err != nil {
-		return errors.Join(&topology.Fault{
-			Class: topology.Permanent, Code: "gossip_start", Node: g.cfg.Self, Err: err,
-			Hint: "see the agent's log for what memberlist says",
-		}, guarded.Shutdown())
+		return errors.Join(codes.New("gossip_start").On(g.cfg.Self).Wrap(err), guarded.Shutdown())
 	}
 	run, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	g.cancel = cancel

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/aes"
 	"crypto/cipher"
-	"fmt"
 	"os"
 	"slices"
 	"sync"
@@ -13,7 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 // keyPoll is the time between two checks of the key file.
@@ -60,10 +59,7 @@ func openKeyring(path string) (*keyring, error) {
 		err = k.setKeys(keys)
 	}
 	if err != nil {
-		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: "gossip_keys", Err: fmt.Errorf("gossip keys: %w", err),
-			Hint: "put this cluster's keys into the file named by gossip.keys, one per line, and make it readable only by the agent's user; `healer gossip keygen` prints a key",
-		}
+		return nil, codes.New("gossip_keys").Errorf("gossip keys: %w", err)
 	}
 	return k, nil
 }

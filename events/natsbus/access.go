@@ -9,9 +9,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
+	"healer/internal/codes"
 	"healer/internal/file/secretfile"
 	"healer/internal/file/tlsfile"
-	"healer/topology"
 )
 
 // Access has a client's credentials, and the CA by which it verifies the servers. One of
@@ -130,7 +130,7 @@ func secretOf(path string) string {
 }
 
 func accessFault(err error, hint string) error {
-	return &topology.Fault{Code: "nats_access", Hint: hint, Err: fmt.Errorf("access to NATS: %w", err)}
+	return codes.New("nats_access").Remedy(hint).Errorf("access to NATS: %w", err)
 }
 
 // refused reports whether a server refuses this client, or has a certificate that this

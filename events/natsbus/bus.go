@@ -14,7 +14,7 @@ import (
 
 	"healer/events"
 	"healer/events/natsbus/internal/outbox"
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 // DuplicateWindow is for how long the stream remembers the ids of its events.
@@ -88,8 +88,8 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		o.Name = "healer-" + o.Agent
 	}
 	if o.Dir == "" || o.Replicas < 1 {
-		return nil, &topology.Fault{Code: "nats_options", Node: o.Agent, Err: errors.New(
-			"bug in the calling Go program: natsbus.Connect needs Options.Dir, and Options.Replicas of at least 1")}
+		return nil, codes.New("nats_options").On(o.Agent).Errorf("bug in the calling Go program: " +
+			"natsbus.Connect needs Options.Dir, and Options.Replicas of at least 1")
 	}
 	box, err := outbox.Open(o.Dir, outbox.Limits{Messages: o.MaxEvents, Bytes: o.MaxBytes}, log)
 	if err != nil {
@@ -121,7 +121,7 @@ func openFault(o Options, err error) error {
 	case errors.Is(err, syscall.EIO):
 		hint = "check that disk; or move " + o.Dir + " away, which loses only events that were not sent yet"
 	}
-	return &topology.Fault{Code: "outbox_open", Node: o.Agent, Hint: hint, Err: err}
+	return codes.New("outbox_open").On(o.Agent).Remedy(hint).Wrap(err)
 }
 
 // Publish implements events.Publisher; the package's documentation says what
@@ -158,9 +158,9 @@ func (b *Bus) Publish(e events.Event) error {
 // refuse makes the Fault of an event that could not be kept.
 func (b *Bus) refuse(m outbox.Message, err error) error {
 	if errors.Is(err, outbox.ErrClosed) {
-		return &topology.Fault{Code: "bus_closed", Err: err}
+		return codes.New("bus_closed").Wrap(err)
 	}
-	f := &topology.Fault{Class: topology.Transient, Code: "outbox_write", Hint: "check the disk of the agent's data directory: it may be full", Err: err}
+	f := codes.New("outbox_write").Transient().Wrap(err)
 	switch {
 	case errors.Is(err, outbox.ErrFull):
 		f.Code, f.Hint = "outbox_full", "`healer status` shows what is wrong with NATS; until that is fixed, new events may be lost"

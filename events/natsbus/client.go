@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"healer/events"
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 // DialOptions says how to reach NATS.
@@ -64,7 +64,7 @@ func Dial(ctx context.Context, o DialOptions) (*Client, error) { return dial(ctx
 
 func dial(ctx context.Context, o DialOptions, up func()) (*Client, error) {
 	if err := events.CheckCluster(o.Cluster); err != nil {
-		return nil, &topology.Fault{Code: "nats_options", Hint: "rename the cluster", Err: err}
+		return nil, codes.New("nats_options").Remedy("rename the cluster").Wrap(err)
 	}
 	c := &Client{cluster: o.Cluster, log: orDiscard(o.Log).With("component", "events"), up: up, reconnected: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
@@ -78,15 +78,12 @@ func dial(ctx context.Context, o DialOptions, up func()) (*Client, error) {
 	}
 	for _, set := range append(c.connOptions(o), access...) {
 		if err := set(&opts); err != nil {
-			return nil, &topology.Fault{Code: "nats_options", Hint: "correct the nats section of the configuration", Err: err}
+			return nil, codes.New("nats_options").Remedy("correct the nats section of the configuration").Wrap(err)
 		}
 	}
 	nc, err := opts.Connect()
 	if err != nil {
-		return nil, &topology.Fault{
-			Code: "nats_connect", Hint: "correct the NATS address in the configuration file (nats.url or nats.client)",
-			Err: fmt.Errorf("cannot connect to NATS %v: %w", o.URLs, err),
-		}
+		return nil, codes.New("nats_connect").Errorf("cannot connect to NATS %v: %w", o.URLs, err)
 	}
 	c.nc = nc
 	c.js, err = jetstream.New(nc)
@@ -184,15 +181,10 @@ func (c *Client) AwaitConnection(ctx context.Context) error {
 	case <-ctx.Done():
 		cause := c.trouble()
 		if refused(cause) {
-			return &topology.Fault{
-				Code: "nats_refused", Hint: "correct the credentials, the use of TLS and the CA under `nats` in the configuration file",
-				Err: fmt.Errorf("NATS refuses this client: %w", cause),
-			}
+			return codes.New("nats_refused").Errorf("NATS refuses this client: %w", cause)
 		}
-		return &topology.Fault{
-			Class: topology.Transient, Code: "nats_unreachable", Hint: "start the agents, or correct the NATS addresses in the configuration file",
-			Err: fmt.Errorf("no NATS server answers: %w", cmp.Or(cause, context.Cause(ctx))),
-		}
+		return codes.New("nats_unreachable").Transient().
+			Errorf("no NATS server answers: %w", cmp.Or(cause, context.Cause(ctx)))
 	}
 }
 

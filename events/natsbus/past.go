@@ -3,14 +3,13 @@ package natsbus
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"healer/events"
 	"healer/events/natsbus/internal/outbox"
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 // pastTimeout is how long Past waits for a stream that sends nothing.
@@ -74,17 +73,12 @@ func (p *pastReader) run(ctx context.Context, past <-chan item, failed <-chan er
 			idle.Reset(pastTimeout)
 		case last = <-failed:
 			if errors.Is(last, jetstream.ErrStreamNotFound) {
-				return &topology.Fault{
-					Code: "stream_missing", Hint: "start an agent of the cluster, which creates the stream",
-					Err: fmt.Errorf("cannot read past events, because NATS has no stream %s", p.stream),
-				}
+				return codes.New("stream_missing").
+					Errorf("cannot read past events, because NATS has no stream %s", p.stream)
 			}
 		case <-idle.C:
-			return &topology.Fault{
-				Class: topology.Transient, Code: "stream_silent", Hint: "if this persists, start a majority of the NATS servers, which by default run inside the agents, " +
-					"and check that this host can reach the nats addresses in the configuration file",
-				Err: fmt.Errorf("past events cannot be read from stream %s: %w", p.stream, explain(last)),
-			}
+			return codes.New("stream_silent").Transient().
+				Errorf("past events cannot be read from stream %s: %w", p.stream, explain(last))
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -92,5 +86,5 @@ func (p *pastReader) run(ctx context.Context, past <-chan item, failed <-chan er
 }
 
 func patternFault(err error) error {
-	return &topology.Fault{Code: "event_pattern", Hint: `such as "recovery.*" or ">"`, Err: err}
+	return codes.New("event_pattern").Remedy("such as \"recovery.*\" or \">\"").Wrap(err)
 }

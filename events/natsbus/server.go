@@ -17,7 +17,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 const (
@@ -111,7 +111,8 @@ func (o ServerOptions) start(ctx context.Context, auth *authenticator) (*instanc
 	}
 	ns, err := server.NewServer(opts)
 	if err != nil {
-		return nil, o.fault("nats_options", "correct the nats section of the configuration", err)
+		return nil, codes.New("nats_options").On(o.Node).Remedy("correct the nats section of the configuration").
+			Wrap(err)
 	}
 	s := &instance{ns: ns, started: make(chan struct{}), broken: make(chan struct{})}
 	auth.server.Store(ns)
@@ -144,7 +145,9 @@ func (o ServerOptions) start(ctx context.Context, auth *authenticator) (*instanc
 			if cause, ok := strings.CutPrefix(msg, "Can't start JetStream: "); ok {
 				err = fmt.Errorf("%w: %s", errStore, cause)
 			}
-			return nil, o.fault("nats_start", "fix what the server reports, then start the agent again", err)
+			return nil, codes.New("nats_start").On(o.Node).
+				Remedy("fix what the server reports, then start the agent again").
+				Wrap(err)
 		case <-ctx.Done():
 			s.stop()
 			return nil, o.late(ctx)
@@ -195,12 +198,13 @@ func (s *instance) stop() {
 // serverOptions translates o.
 func (o ServerOptions) serverOptions(auth *authenticator) (*server.Options, error) {
 	if o.Node == "" || o.Cluster == "" || o.StoreDir == "" {
-		return nil, o.fault("nats_options", "set the node's name, the cluster's name and the data directory",
-			errors.New("cannot start the embedded NATS server without a node name, a cluster name and a data directory"))
+		return nil, codes.New("nats_options").On(o.Node).
+			Remedy("set the node's name, the cluster's name and the data directory").
+			Errorf("cannot start the embedded NATS server without a node name, a cluster name and a data directory")
 	}
 	host, port, err := splitAddress(o.Client)
 	if err != nil {
-		return nil, o.fault("nats_address", "correct nats.client of the node", err)
+		return nil, codes.New("nats_address").On(o.Node).Remedy("correct nats.client of the node").Wrap(err)
 	}
 	opts := &server.Options{
 		ServerName: o.Node, Host: host, Port: port, ClientAdvertise: o.ClientAt,
@@ -211,15 +215,18 @@ func (o ServerOptions) serverOptions(auth *authenticator) (*server.Options, erro
 	}
 	token, err := auth.configure(opts)
 	if err != nil {
-		return nil, o.fault("nats_access", "put the same tokens on all hosts into the files of `nats.token_file` and `nats.reader_token_file`, "+
-			"readable only by the agent's user; `openssl rand -hex 32` generates a token", fmt.Errorf("cannot load the NATS access tokens: %w", err))
+		return nil, codes.New("nats_access").On(o.Node).
+			Remedy("put the same tokens on all hosts into the files of `nats.token_file` and "+
+				"`nats.reader_token_file`, readable only by the agent's user; "+
+				"`openssl rand -hex 32` generates a token").
+			Errorf("cannot load the NATS access tokens: %w", err)
 	}
 	if len(o.Routes) == 0 {
 		return opts, nil
 	}
 	host, port, err = splitAddress(o.Route)
 	if err != nil {
-		return nil, o.fault("nats_address", "correct nats.cluster of the node", err)
+		return nil, codes.New("nats_address").On(o.Node).Remedy("correct nats.cluster of the node").Wrap(err)
 	}
 	opts.Cluster.Name, opts.Cluster.Host, opts.Cluster.Port, opts.Cluster.Advertise = o.Cluster, host, port, o.RouteAt
 	var login *url.Userinfo
@@ -228,7 +235,9 @@ func (o ServerOptions) serverOptions(auth *authenticator) (*server.Options, erro
 	}
 	for _, r := range o.Routes {
 		if _, _, err := splitAddress(r); err != nil {
-			return nil, o.fault("nats_address", "in this host's configuration file, correct that node's nats.cluster address", err)
+			return nil, codes.New("nats_address").On(o.Node).
+				Remedy("in this host's configuration file, correct that node's nats.cluster address").
+				Wrap(err)
 		}
 		opts.Routes = append(opts.Routes, &url.URL{Scheme: "nats", Host: r, User: login})
 	}
@@ -267,12 +276,12 @@ func (o ServerOptions) checkListen(ctx context.Context, opts *server.Options) er
 			return o.late(ctx)
 		}
 		if err != nil {
-			return o.fault("nats_address",
-				"free "+addr+" (is another agent running?) or give the node another address",
-				fmt.Errorf("NATS cannot listen on %s: %w", addr, err))
+			return codes.New("nats_address").On(o.Node).
+				Remedyf("free %s (is another agent running?) or give the node another address", addr).
+				Errorf("NATS cannot listen on %s: %w", addr, err)
 		}
 		if err := l.Close(); err != nil {
-			return o.fault("nats_address", "try again", err)
+			return codes.New("nats_address").On(o.Node).Remedy("try again").Wrap(err)
 		}
 	}
 	return nil
@@ -289,21 +298,15 @@ func (o ServerOptions) checkStore() error {
 		}
 	}
 	if err != nil {
-		return o.fault("nats_store", "make "+o.StoreDir+" a directory that the agent's user may write",
-			fmt.Errorf("NATS cannot use its directory: %w", err))
+		return codes.New("nats_store").On(o.Node).
+			Remedyf("make %s a directory that the agent's user may write", o.StoreDir).
+			Errorf("NATS cannot use its directory: %w", err)
 	}
 	return nil
 }
 
 // late says that ctx ended before the server was ready.
 func (o ServerOptions) late(ctx context.Context) error {
-	return &topology.Fault{
-		Class: topology.Transient, Code: "nats_start", Node: o.Node, Hint: "start the agent again",
-		Err: fmt.Errorf("the start of the embedded NATS server was interrupted: %w", context.Cause(ctx)),
-	}
-}
-
-// fault wraps err for the operator: it stays until somebody fixes it.
-func (o ServerOptions) fault(code, hint string, err error) error {
-	return &topology.Fault{Class: topology.Permanent, Code: code, Node: o.Node, Hint: hint, Err: err}
+	return codes.New("nats_start").On(o.Node).Transient().Remedy("start the agent again").
+		Errorf("the start of the embedded NATS server was interrupted: %w", context.Cause(ctx))
 }

@@ -3,7 +3,6 @@ package natsbus
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -13,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"healer/events"
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 // maxShared is how many events of one sharing may be in progress or wait for their next
@@ -57,8 +56,8 @@ func (c *Client) Share(ctx context.Context, o Sharing, handle func(ctx context.C
 		return nil, patternFault(err)
 	}
 	if err := events.CheckCluster(o.Name); err != nil || o.Limit <= 0 || o.Tries < 1 || o.Parallel < 1 {
-		return nil, &topology.Fault{Code: "nats_options", Err: fmt.Errorf(
-			"bug in the calling Go program: natsbus.Sharing needs a valid Name, and Limit, Tries and Parallel above zero: %+v", o)}
+		return nil, codes.New("nats_options").Errorf("bug in the calling Go program: "+
+			"natsbus.Sharing needs a valid Name, and Limit, Tries and Parallel above zero: %+v", o)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	unlink := context.AfterFunc(c.ctx, cancel)

@@ -22,18 +22,13 @@ func agents(f Facts) []Finding {
 	var out []Finding
 	add := func(name string, p Finding) { out = append(out, f.ofAgent(name, p)) }
 	for _, m := range local(f.Config.Members()) {
-		add(m.Name, Finding{
-			Code: "address_local", Severity: Warning,
-			Detail: fmt.Sprintf("the agent's address %s is a local address, which other hosts cannot reach", m.Gossip),
-			Remedy: "in the configuration file, give an address or host name that the other hosts can reach",
-		})
+		add(m.Name, codes.New("address_local").
+			Reportf(Warning, "the agent's address %s is a local address, which other hosts cannot reach", m.Gossip))
 	}
 	for _, m := range f.Config.Members() {
 		if err := f.Refused[m.Name]; err != nil {
-			add(m.Name, Finding{
-				Code: "agent_access", Severity: Warning, Detail: "the agent is running, but its API cannot be queried: " + err.Error(),
-				Remedy: "use the same tokens and CA on this host and on the agent's, and give the agent a valid certificate: docs/security.md",
-			})
+			add(m.Name, codes.New("agent_access").
+				Reportf(Warning, "the agent is running, but its API cannot be queried: %s", err))
 			continue
 		}
 		for _, own := range f.Agents[m.Name].AgentFindings {
@@ -58,19 +53,13 @@ func agents(f Facts) []Finding {
 			if slices.ContainsFunc(own.Gossip.Refused, func(r api.GossipRefusal) bool { return codes.KeysDiffer(r.Reason, own.At.Sub(r.Last)) }) {
 				remedy = "its messages arrive, but are encrypted with a different key: " + codes.Remedy("wrong_key")
 			}
-			add(m.Name, Finding{
-				Code: "agent_unheard", Severity: Blocking,
-				Detail: fmt.Sprintf("the agent is running, but %s cannot receive its gossip messages%s, so a node failure may go unnoticed",
-					strings.Join(missing, " and "), why),
-				Remedy: remedy,
-			})
+			add(m.Name, codes.New("agent_unheard").Remedy(remedy).
+				Reportf(Blocking, "the agent is running, but %s cannot receive its gossip messages%s, "+
+					"so a node failure may go unnoticed", strings.Join(missing, " and "), why))
 			continue
 		}
-		add(m.Name, Finding{
-			Code: "agent_silent", Severity: Warning,
-			Detail: fmt.Sprintf("no agent answers at %s, and %s cannot receive its gossip messages%s", m.API, strings.Join(missing, " and "), why),
-			Remedy: "start the agent: systemctl start healer-agent; if it is running, its log shows the address it listens on",
-		})
+		add(m.Name, codes.New("agent_silent").Reportf(Warning, "no agent answers at %s, and %s cannot receive its "+
+			"gossip messages%s", m.API, strings.Join(missing, " and "), why))
 	}
 	return out
 }
@@ -84,21 +73,16 @@ func noAgents(f Facts) []Finding {
 	if !ran || len(f.Agents)+len(f.Refused) > 0 {
 		return nil
 	}
-	return []Finding{{
-		Code: "agents_silent", Severity: Warning,
-		Detail: "no agent answers from this host: if they are not running, failures are not repaired, and their replication slots retain WAL indefinitely",
-		Remedy: "on each host: systemctl start healer-agent; to drop the slots permanently: healer uninstall --dry-run",
-	}}
+	return []Finding{codes.New("agents_silent").Reportf(Warning, "no agent answers from this host: "+
+		"if they are not running, failures are not repaired, and their replication slots retain WAL indefinitely")}
 }
 
 // awaitedOperator reports that an agent's status is critical. Only agents know of open questions, held repairs and failed plans.
 func awaitedOperator(f Facts) []Finding {
 	for _, m := range f.Config.Members() {
 		if s := f.Agents[m.Name]; s.State == api.Critical && len(s.Reasons) > 0 {
-			return []Finding{{
-				Code: "status_critical", Severity: Warning, Detail: "the agent of " + m.Name + " reports that the cluster needs an operator: " + s.Reasons[0],
-				Remedy: "healer status lists all problems and their fixes",
-			}}
+			return []Finding{codes.New("status_critical").Reportf(Warning, "the agent of %s reports that the cluster "+
+				"needs an operator: %s", m.Name, s.Reasons[0])}
 		}
 	}
 	return nil
@@ -156,11 +140,9 @@ func agentFiles(f Facts) (out []Finding) {
 		}
 		slices.Sort(known)
 		if len(known) > 0 && !slices.Equal(known, f.Observation.Names()) {
-			out = append(out, Finding{
-				Code: "agent_file", Severity: Warning, Remedy: "copy the current configuration file to the agent's host, then: systemctl reload healer-agent",
-				Detail: fmt.Sprintf("the agent of %s is configured with the nodes %s, but this configuration file lists %s",
-					agent, strings.Join(known, ", "), strings.Join(f.Observation.Names(), ", ")),
-			})
+			out = append(out, codes.New("agent_file").
+				Reportf(Warning, "the agent of %s is configured with the nodes %s, but this configuration "+
+					"file lists %s", agent, strings.Join(known, ", "), strings.Join(f.Observation.Names(), ", ")))
 		}
 	}
 	return out
@@ -175,5 +157,5 @@ func agentVersions(f Facts) []Finding {
 	if mixed == "" {
 		return nil
 	}
-	return []Finding{{Code: "mixed_versions", Severity: Info, Detail: mixed, Remedy: "upgrade the other agents too, one at a time: docs/install.md#upgrade"}}
+	return []Finding{codes.New("mixed_versions").Reportf(Info, "%s", mixed)}
 }

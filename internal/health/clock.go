@@ -1,11 +1,11 @@
 package health
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -64,12 +64,9 @@ func clockSkew(limit time.Duration) Check {
 				if least <= worst {
 					continue
 				}
-				worst, out = least, []Finding{{
-					Node: ahead, Code: "clock", Severity: Warning,
-					Detail: fmt.Sprintf("the clock of %s is %s ahead of the clock of %s: if both nodes change the same row, the earlier change may win",
-						ahead, ((least + most) / 2).Round(limit/10), behind),
-					Remedy: "synchronise the clocks (chronyc tracking)",
-				}}
+				worst, out = least, []Finding{codes.New("clock").On(ahead).
+					Reportf(Warning, "the clock of %s is %s ahead of the clock of %s: if both nodes change the same "+
+						"row, the earlier change may win", ahead, ((least + most) / 2).Round(limit/10), behind)}
 			}
 		}
 		return out

@@ -2,9 +2,9 @@ package health
 
 import (
 	"cmp"
-	"fmt"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -38,12 +38,11 @@ func collationVersions(f Facts, n topology.NodeState) (out []Finding) {
 		if 0 < len(c.Indexes) && len(c.Indexes) <= indexesNamed {
 			reindex = "REINDEX INDEX " + strings.Join(c.Indexes, "; REINDEX INDEX ")
 		}
-		out = append(out, Finding{
-			Node: n.Name, Code: "collation_version", Severity: Warning,
-			Detail: fmt.Sprintf("%s has a version mismatch (recorded %s, now %s): indexes may miss rows, so that replicated updates and deletes are skipped",
-				what, c.Recorded, cmp.Or(c.Actual, "none")),
-			Remedy: fmt.Sprintf("on %s: %s; when that has succeeded: %s; then: healer verify --repair --dry-run", n.Name, reindex, refresh),
-		})
+		out = append(out, codes.New("collation_version").On(n.Name).
+			Remedyf("on %s: %s; when that has succeeded: %s; then: healer verify --repair --dry-run",
+				n.Name, reindex, refresh).
+			Reportf(Warning, "%s has a version mismatch (recorded %s, now %s): indexes may miss rows, "+
+				"so that replicated updates and deletes are skipped", what, c.Recorded, cmp.Or(c.Actual, "none")))
 	}
 	return out
 }

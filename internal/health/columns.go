@@ -1,10 +1,10 @@
 package health
 
 import (
-	"fmt"
 	"slices"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/sql/schema"
 	"healer/topology"
 )
@@ -19,7 +19,7 @@ func byColumnTables(f Facts, n topology.NodeState) (out []Finding) {
 		return nil
 	}
 	warn := func(code, remedy, format string, args ...any) {
-		out = append(out, Finding{Node: n.Name, Code: code, Severity: Warning, Detail: fmt.Sprintf(format, args...), Remedy: remedy})
+		out = append(out, codes.New(code).On(n.Name).Remedy(remedy).Reportf(Warning, format, args...))
 	}
 	for _, name := range f.Config.ByColumn {
 		at := slices.IndexFunc(server.ByColumn, func(t schema.Listed) bool { return t.As == name })
@@ -50,7 +50,8 @@ func byColumnTables(f Facts, n topology.NodeState) (out []Finding) {
 // byColumnInEffect checks that the engine and the other settings allow the rows of those tables to be merged.
 func byColumnInEffect(f Facts) []Finding {
 	unused := func(why, remedy string) []Finding {
-		return []Finding{{Code: "by_column_unused", Severity: Warning, Detail: "conflicts.by_column is set, but " + why, Remedy: remedy}}
+		return []Finding{codes.New("by_column_unused").Remedy(remedy).
+			Reportf(Warning, "conflicts.by_column is set, but %s", why)}
 	}
 	extension := slices.IndexFunc(f.Observation.Nodes, func(n topology.NodeState) bool { return n.Engine != "" && n.Engine != string(config.EngineNative) })
 	switch c := f.Config; {

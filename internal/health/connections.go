@@ -1,8 +1,7 @@
 package health
 
 import (
-	"fmt"
-
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -20,9 +19,9 @@ func connectionRoom(f Facts, n topology.NodeState) []Finding {
 	if have == 0 || have >= need+roomForClients {
 		return nil
 	}
-	return []Finding{{
-		Node: n.Name, Code: "connection_room", Severity: Warning,
-		Detail: fmt.Sprintf("the database accepts %d connections, and the %d agents may use %d of them, so clients may be refused", have, agents, need),
-		Remedy: fmt.Sprintf("raise max_connections, and the database's CONNECTION LIMIT if it has one, to what clients need plus %d, and restart the server", need),
-	}}
+	return []Finding{codes.New("connection_room").On(n.Name).
+		Remedyf("raise max_connections, and the database's CONNECTION LIMIT if it has one, "+
+			"to what clients need plus %d, and restart the server", need).
+		Reportf(Warning, "the database accepts %d connections, and the %d agents may use %d of them, "+
+			"so clients may be refused", have, agents, need)}
 }

@@ -1,10 +1,10 @@
 package health
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/subtables"
 	"healer/topology"
 )
@@ -18,21 +18,17 @@ func applyWorkers(f Facts, n topology.NodeState) (out []Finding) {
 		switch {
 		case !reads:
 		case fenced:
-			out = append(out, Finding{
-				Node: n.Name, Code: "fenced", Severity: Info,
-				Detail: fmt.Sprintf("Healer has disabled the subscription of %s to %s until %[2]s rejoins", n.Name, peer.Name),
-				Remedy: "healer status shows what the rejoin is waiting for",
-			})
+			out = append(out, codes.New("fenced").On(n.Name).Reportf(Info, "Healer has disabled the subscription of "+
+				"%s to %s until %[2]s rejoins", n.Name, peer.Name))
 		case !sub.Enabled: // the engine reports disabled subscriptions
 		case stopped:
-			out = append(out, Finding{Node: n.Name, Code: "link_stopped", Severity: Blocking, Detail: flow.Problem(), Remedy: flow.Cause.Remedy})
+			out = append(out, codes.New("link_stopped").On(n.Name).Remedy(flow.Cause.Remedy).
+				Reportf(Blocking, "%s", flow.Problem()))
 		case sub.Worker == topology.WorkerNone:
-			out = append(out, Finding{
-				Node: n.Name, Code: "no_worker", Severity: Warning,
-				Detail: fmt.Sprintf("subscription %q has no running apply worker", sub.Name),
-				Remedy: "see the PostgreSQL log of " + n.Name + " for the table or column at which the worker fails; " +
-					"only if the log says that no worker is free, raise " + workers(n),
-			})
+			out = append(out, codes.New("no_worker").On(n.Name).
+				Remedyf("see the PostgreSQL log of %s for the table or column at which the worker fails; "+
+					"only if the log says that no worker is free, raise %s", n.Name, workers(n)).
+				Reportf(Warning, "subscription %q has no running apply worker", sub.Name))
 		}
 	}
 	return out
@@ -67,18 +63,13 @@ func feedingSlots(f Facts, n topology.NodeState) []Finding {
 		i := slices.IndexFunc(provider.Slots, func(s topology.Slot) bool { return s.Name == sub.Slot })
 		switch {
 		case i < 0:
-			out = append(out, Finding{
-				Node: n.Name, Code: "slot_missing", Severity: Blocking,
-				Detail: fmt.Sprintf("slot %q on %s, used by subscription %q, no longer exists: the changes that it retained cannot be sent",
-					sub.Slot, provider.Name, sub.Name),
-				Remedy: newSlot(n, provider),
-			})
+			out = append(out, codes.New("slot_missing").On(n.Name).Remedy(newSlot(n, provider)).
+				Reportf(Blocking, "slot %q on %s, used by subscription %q, no longer exists: "+
+					"the changes that it retained cannot be sent", sub.Slot, provider.Name, sub.Name))
 		case provider.Slots[i].WALStatus == "lost":
-			out = append(out, Finding{
-				Node: n.Name, Code: "slot_lost", Severity: Blocking,
-				Detail: fmt.Sprintf("slot %q on %s, used by subscription %q, has lost its WAL", sub.Slot, provider.Name, sub.Name),
-				Remedy: newSlot(n, provider),
-			})
+			out = append(out, codes.New("slot_lost").On(n.Name).Remedy(newSlot(n, provider)).
+				Reportf(Blocking, "slot %q on %s, used by subscription %q, has lost its WAL",
+					sub.Slot, provider.Name, sub.Name))
 		}
 	}
 	return out

@@ -1,9 +1,10 @@
 package health
 
 import (
-	"fmt"
 	"maps"
 	"slices"
+
+	"healer/internal/codes"
 )
 
 // manyConflicts is the number of conflicts per hour from which a table is reported.
@@ -25,12 +26,9 @@ func lostUpdates(f Facts) (out []Finding) {
 		if counts[table] < manyConflicts {
 			continue
 		}
-		out = append(out, Finding{
-			Code: "updates_lost", Severity: Warning,
-			Detail: fmt.Sprintf("updates of %s are being lost: in the last hour, "+
-				"two nodes wrote the same row concurrently %d times, and only the later write is kept", table, counts[table]),
-			Remedy: "send the clients that write this table to a single primary, the node whose agent answers 200 at /primary: docs/clients.md",
-		})
+		out = append(out, codes.New("updates_lost").
+			Reportf(Warning, "updates of %s are being lost: in the last hour, two nodes wrote the same row "+
+				"concurrently %d times, and only the later write is kept", table, counts[table]))
 	}
 	return out
 }

@@ -1,10 +1,10 @@
 package health
 
 import (
-	"fmt"
 	"slices"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/sql/schema"
 	"healer/topology"
 )
@@ -17,9 +17,8 @@ func mergeTables(f Facts, n topology.NodeState) (out []Finding) {
 	}
 	for _, name := range f.Config.Merge {
 		if !slices.ContainsFunc(server.Merge, func(t schema.Listed) bool { return t.As == name }) {
-			out = append(out, Finding{
-				Node: n.Name, Code: "merge_unknown", Severity: Warning, Detail: fmt.Sprintf("conflicts.merge names %s, but there is no such table", name), Remedy: spellTable,
-			})
+			out = append(out, codes.New("merge_unknown").On(n.Name).Remedy(spellTable).
+				Reportf(Warning, "conflicts.merge names %s, but there is no such table", name))
 		}
 	}
 	return out
@@ -30,5 +29,6 @@ func mergeInEffect(f Facts) []Finding {
 	if len(f.Config.Merge) == 0 || f.Config.Duplicates != config.StopAtDuplicates {
 		return nil
 	}
-	return []Finding{{Code: "merge_unused", Severity: Warning, Detail: "conflicts.merge is set, but conflicts.duplicates is stop", Remedy: "remove one of the two settings"}}
+	return []Finding{codes.New("merge_unused").
+		Reportf(Warning, "conflicts.merge is set, but conflicts.duplicates is stop")}
 }

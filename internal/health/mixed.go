@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -64,30 +65,26 @@ func mixedMajors(f Facts, n topology.NodeState) []Finding {
 		}
 		theirs, name := provider.Version/10000, postgres.Ident(sub.Name)
 		if slices.Contains(x.Failover, sub.Name) && theirs < 17 {
-			out = append(out, Finding{
-				Node: n.Name, Code: "mixed_failover", Severity: Warning,
-				Detail: fmt.Sprintf("subscription %q has failover = true, which PostgreSQL %d on %s does not support: "+
-					"its slot is not synchronized to that node's standbys", sub.Name, theirs, provider.Name),
-				Remedy: "upgrade " + provider.Name + " to PostgreSQL 17 or later",
-			})
+			out = append(out, codes.New("mixed_failover").On(n.Name).
+				Remedyf("upgrade %s to PostgreSQL 17 or later", provider.Name).
+				Reportf(Warning, "subscription %q has failover = true, which PostgreSQL %d on %s does not support: "+
+					"its slot is not synchronized to that node's standbys", sub.Name, theirs, provider.Name))
 		}
 		if slices.Contains(x.Binary, sub.Name) && theirs != major {
-			out = append(out, Finding{
-				Node: n.Name, Code: "mixed_binary", Severity: Warning,
-				Detail: fmt.Sprintf("subscription %q requests binary format from PostgreSQL %d on %s, but that format can differ between major versions",
-					sub.Name, theirs, provider.Name),
-				Remedy: "ALTER SUBSCRIPTION " + name + " SET (binary = false)",
-			})
+			out = append(out, codes.New("mixed_binary").On(n.Name).
+				Remedyf("ALTER SUBSCRIPTION %s SET (binary = false)", name).
+				Reportf(Warning, "subscription %q requests binary format from PostgreSQL %d on %s, "+
+					"but that format can differ between major versions", sub.Name, theirs, provider.Name))
 		}
 	}
 	for _, pub := range x.Generated {
 		if oldest < 18 && subscribed(f, n.Name, pub) {
-			out = append(out, Finding{
-				Node: n.Name, Code: "mixed_generated", Severity: Warning,
-				Detail: fmt.Sprintf("publication %q sends generated columns, which PostgreSQL %d does not support: "+
-					"its apply workers stop if the column is generated there too, and the values are missing when a recovery decodes its WAL", pub, oldest),
-				Remedy: "ALTER PUBLICATION " + postgres.Ident(pub) + " SET (publish_generated_columns = none), and let each node generate them",
-			})
+			out = append(out, codes.New("mixed_generated").On(n.Name).
+				Remedyf("ALTER PUBLICATION %s SET (publish_generated_columns = none), and let each node generate them",
+					postgres.Ident(pub)).
+				Reportf(Warning, "publication %q sends generated columns, which PostgreSQL %d does not support: its "+
+					"apply workers stop if the column is generated there too, "+
+					"and the values are missing when a recovery decodes its WAL", pub, oldest))
 		}
 	}
 	return append(out, unreadableValues(n, x.Columns, major, newest)...)
@@ -110,13 +107,11 @@ func unreadableValues(n topology.NodeState, columns []Column, major, newest int)
 		if len(where) == 0 {
 			continue
 		}
-		out = append(out, Finding{
-			Node: n.Name, Code: "mixed_values", Severity: Info,
-			Detail: fmt.Sprintf("PostgreSQL %d cannot read some values that newer versions can write to %s (type %s: %s): "+
+		out = append(out, codes.New("mixed_values").On(n.Name).
+			Remedyf("%s; or upgrade %s", strings.Join(remedies, "; "), n.Name).
+			Reportf(Info, "PostgreSQL %d cannot read some values that newer versions can write to %s (type %s: %s): "+
 				"such a row would stop its apply workers and any recovery",
-				major, strings.Join(where, ", "), name, typ.values),
-			Remedy: strings.Join(remedies, "; ") + "; or upgrade " + n.Name,
-		})
+				major, strings.Join(where, ", "), name, typ.values))
 	}
 	slices.SortFunc(out, func(a, b Finding) int { return strings.Compare(a.Detail, b.Detail) })
 	return out

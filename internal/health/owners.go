@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -14,11 +15,9 @@ func schemaRights(f Facts, n topology.NodeState) []Finding {
 	if len(lacking) == 0 {
 		return nil
 	}
-	return []Finding{{
-		Node: n.Name, Code: "schema_rights", Severity: Warning,
-		Detail: "schema.heal is auto, but Healer's role cannot make schema changes here as the owners of the tables, or publish new tables",
-		Remedy: strings.Join(lacking, "; "),
-	}}
+	return []Finding{codes.New("schema_rights").On(n.Name).Remedy(strings.Join(lacking, "; ")).
+		Reportf(Warning, "schema.heal is auto, but Healer's role cannot make schema changes here as the owners of the "+
+			"tables, or publish new tables")}
 }
 
 // readmitRights checks that agents can recreate the node's subscriptions when they readmit one of its peers.
@@ -27,10 +26,9 @@ func readmitRights(f Facts, n topology.NodeState) []Finding {
 	if why == nil {
 		return nil
 	}
-	return []Finding{{
-		Node: n.Name, Code: "readmit_rights", Severity: Warning, Remedy: why.Hint,
-		Detail: "recovery.readmit is auto, but agents could not readmit a promoted or restored node: " + why.Err.Error(),
-	}}
+	return []Finding{codes.New("readmit_rights").On(n.Name).Remedy(why.Hint).
+		Reportf(Warning, "recovery.readmit is auto, but agents could not readmit a promoted or restored node: %s",
+			why.Err)}
 }
 
 // ownersCode warns of tables through which a role could gain Healer's privileges.
@@ -44,11 +42,10 @@ func ownersCode(f Facts, n topology.NodeState) []Finding {
 	if len(all) > 1 {
 		detail += fmt.Sprintf(", and there are %d more such uses", len(all)-1)
 	}
-	return []Finding{{
-		Node: n.Name, Code: "owner_code", Severity: Warning, Detail: detail,
-		Remedy: fmt.Sprintf("if you trust that role with those privileges, add %q to schema.trust; "+
-			"otherwise transfer its functions and tables to a role that you trust", all[0].Role),
-	}}
+	return []Finding{codes.New("owner_code").On(n.Name).
+		Remedyf("if you trust that role with those privileges, add %q to schema.trust; "+
+			"otherwise transfer its functions and tables to a role that you trust", all[0].Role).
+		Reportf(Warning, "%s", detail)}
 }
 
 // untrustedOwners points out schema.trust before a migration fails because of it. It omits roles that another finding already
@@ -66,13 +63,9 @@ func untrustedOwners(f Facts) []Finding {
 	if len(roles) == 0 {
 		return nil
 	}
-	return []Finding{{
-		Code: "schema_trust", Severity: Warning,
-		Detail: "a migration by one of these roles is not replicated if a default, " +
-			"a check constraint or an index calls a function that the role owns: " + strings.Join(roles, ", "),
-		Remedy: "add the roles that you trust with Healer's privileges to schema.trust (docs/security.md#owners-of-tables); " +
-			"for the other roles, run such migrations on each node by hand",
-	}}
+	return []Finding{codes.New("schema_trust").
+		Reportf(Warning, "a migration by one of these roles is not replicated if a default, "+
+			"a check constraint or an index calls a function that the role owns: %s", strings.Join(roles, ", "))}
 }
 
 // superuserCarries warns if Healer applies schema changes as a superuser. Every role that can create a table then becomes the
@@ -82,10 +75,7 @@ func superuserCarries(f Facts, n topology.NodeState) []Finding {
 	if len(roles) == 0 {
 		return nil
 	}
-	return []Finding{{
-		Node: n.Name, Code: "schema_superuser", Severity: Warning,
-		Detail: "schema.heal is auto and Healer's role is a superuser, " +
-			"so these roles could gain superuser privileges through a table that they own: " + strings.Join(roles, ", "),
-		Remedy: "give Healer its own non-superuser role with healer grants; or add these roles to schema.trust",
-	}}
+	return []Finding{codes.New("schema_superuser").On(n.Name).
+		Reportf(Warning, "schema.heal is auto and Healer's role is a superuser, so these roles could gain superuser "+
+			"privileges through a table that they own: %s", strings.Join(roles, ", "))}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/primary/role"
 	"healer/internal/rules/quorum"
 	"healer/internal/sql/schema"
@@ -58,7 +59,7 @@ func noQuorum(f Facts, n topology.NodeState) []Finding {
 	if f.Config.Commit == config.CommitQuorum {
 		remedy += "; to continue without a quorum: healer quorum waive --dry-run"
 	}
-	return []Finding{{Node: n.Name, Code: "no_quorum", Severity: Blocking, Detail: why, Remedy: remedy}}
+	return []Finding{codes.New("no_quorum").On(n.Name).Remedy(remedy).Reportf(Blocking, "%s", why)}
 }
 
 // quorumUnset reports a node whose commits should wait for other nodes but do not. Normally its agent sets
@@ -67,10 +68,10 @@ func quorumUnset(f Facts, n topology.NodeState) []Finding {
 	if !QuorumRequired(&f.Config, f.Orders) || !n.Reachable || f.Fenced(n.Name) || quorum.Of(quorum.Widened(n, f.Observation), f.Observation).Needed > 0 {
 		return nil
 	}
-	return []Finding{{
-		Node: n.Name, Code: "quorum_unset", Severity: Warning, Detail: "`commit` is set to quorum, but commits on this node do not wait for other nodes",
-		Remedy: "start the node's agent, or reload it with this configuration file; if that does not help: healer doctor",
-	}}
+	return []Finding{codes.New("quorum_unset").On(n.Name).
+		Remedy("start the node's agent, or reload it with this configuration file; if that does not help: "+
+			"healer doctor").
+		Reportf(Warning, "`commit` is set to quorum, but commits on this node do not wait for other nodes")}
 }
 
 // quorumOffered reports why the node's agent cannot provide commit: quorum. The node then accepts no clients.
@@ -83,17 +84,13 @@ func quorumOffered(f Facts, n topology.NodeState) (out []Finding) {
 		c.Owned = quorum.NativeOnly
 	}
 	if c.Owned != "" {
-		out = append(out, Finding{
-			Node: n.Name, Code: "quorum_refused", Severity: Blocking,
-			Detail: "`commit` is set to quorum, but Healer cannot set synchronous_standby_names: " + c.Owned,
-			Remedy: "leave that setting to Healer, or set commit to local (docs/quorum.md#where-it-is-not-offered)",
-		})
+		out = append(out, codes.New("quorum_refused").On(n.Name).Reportf(Blocking, "`commit` is set to quorum, "+
+			"but Healer cannot set synchronous_standby_names: %s", c.Owned))
 	}
 	if len(c.Grants) > 0 {
-		out = append(out, Finding{
-			Node: n.Name, Code: "quorum_rights", Severity: Blocking, Remedy: strings.Join(c.Grants, "; "),
-			Detail: "`commit` is set to quorum, but Healer's role lacks the privilege to set synchronous_standby_names or to terminate waiting sessions",
-		})
+		out = append(out, codes.New("quorum_rights").On(n.Name).Remedy(strings.Join(c.Grants, "; ")).
+			Reportf(Blocking, "`commit` is set to quorum, but Healer's role lacks the privilege to set "+
+				"synchronous_standby_names or to terminate waiting sessions"))
 	}
 	return out
 }
@@ -101,7 +98,7 @@ func quorumOffered(f Facts, n topology.NodeState) (out []Finding) {
 // quorumWeakened reports settings under which a commit can be acknowledged although no survivor may have it.
 func quorumWeakened(f Facts, n topology.NodeState) (out []Finding) {
 	add := func(remedy, format string, args ...any) {
-		out = append(out, Finding{Node: n.Name, Code: "quorum_weakened", Severity: Warning, Detail: fmt.Sprintf(format, args...), Remedy: remedy})
+		out = append(out, codes.New("quorum_weakened").On(n.Name).Remedy(remedy).Reportf(Warning, format, args...))
 	}
 	c, exact := f.Servers[n.Name].Commits, "list only the other nodes' subscriptions: "+quorum.Wanted(n, f.Observation).String()
 	for _, o := range c.OptOuts {
@@ -145,11 +142,9 @@ func quorumSlowed(f Facts, n topology.NodeState) []Finding {
 	if len(names) == 0 {
 		return nil
 	}
-	return []Finding{{
-		Node: n.Name, Code: "quorum_slow", Severity: Warning, Remedy: strings.Join(sql, "; "),
-		Detail: "these subscriptions have synchronous_commit = off, so a commit that waits for one takes as long as wal_writer_delay, about 200 ms by default: " +
-			strings.Join(names, ", "),
-	}}
+	return []Finding{codes.New("quorum_slow").On(n.Name).Remedy(strings.Join(sql, "; ")).
+		Reportf(Warning, "these subscriptions have synchronous_commit = off, so a commit that waits for one takes as "+
+			"long as wal_writer_delay, about 200 ms by default: %s", strings.Join(names, ", "))}
 }
 
 // quorumUncovered reports data whose commits a subscription confirms without receiving a copy.
@@ -175,9 +170,6 @@ func quorumUncovered(f Facts, n topology.NodeState) []Finding {
 	if len(what) == 0 {
 		return nil
 	}
-	return []Finding{{
-		Node: n.Name, Code: "quorum_uncovered", Severity: Info,
-		Detail: "quorum commit does not protect the following, which can be lost with the node: " + strings.Join(what, "; "),
-		Remedy: "keep data that must survive a node failure in published tables (docs/quorum.md#what-is-not-covered)",
-	}}
+	return []Finding{codes.New("quorum_uncovered").On(n.Name).Reportf(Info, "quorum commit does not protect the "+
+		"following, which can be lost with the node: %s", strings.Join(what, "; "))}
 }

@@ -1,6 +1,9 @@
 package health
 
-import "healer/topology"
+import (
+	"healer/internal/codes"
+	"healer/topology"
+)
 
 // schemas checks that a node has the same schema as the others, and does not write to tables that are not replicated.
 func schemas(f Facts, n topology.NodeState) []Finding {
@@ -11,5 +14,6 @@ func schemasUnread(f Facts) []Finding {
 	if f.SchemasErr == nil {
 		return nil
 	}
-	return []Finding{{Code: "not_asked", Severity: Info, Detail: "cannot compare the schemas of the nodes: " + f.SchemasErr.Error(), Remedy: "healer schema diff"}}
+	return []Finding{codes.New("not_asked").Remedy("healer schema diff").
+		Reportf(Info, "cannot compare the schemas of the nodes: %s", f.SchemasErr)}
 }

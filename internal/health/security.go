@@ -3,13 +3,13 @@ package health
 import (
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/setup/hostfiles"
 	"healer/internal/setup/listen"
 )
@@ -34,10 +34,9 @@ func openEndpoints(f Facts) []Finding {
 		{nats, plainNATS && c.NATS.TokenFile != "", "tokens are sent to NATS (%s) unencrypted", "nats.tls"},
 	} {
 		if e.open && e.at != "" {
-			out = append(out, Finding{
-				Code: "endpoint_open", Severity: Warning, Detail: fmt.Sprintf(e.risk, e.at),
-				Remedy: "run `healer secure`, or set " + e.key + ": docs/security.md",
-			})
+			out = append(out, codes.New("endpoint_open").
+				Remedyf("run `healer secure`, or set %s: docs/security.md", e.key).
+				Reportf(Warning, e.risk, e.at))
 		}
 	}
 	return out
@@ -81,11 +80,8 @@ func certificates(f Facts) []Finding {
 		if end.Before(f.Now) {
 			verb = "expired"
 		}
-		out = append(out, f.ofAgent(m.Name, Finding{
-			Code: "certificate_expires", Severity: Warning,
-			Detail: fmt.Sprintf("the agent's certificate %s on %s", verb, end.UTC().Format(time.DateOnly)),
-			Remedy: "renew it with `healer secure --renew` or your own CA, and copy it to the host: docs/security.md#renew-certificates",
-		}))
+		out = append(out, f.ofAgent(m.Name, codes.New("certificate_expires").
+			Reportf(Warning, "the agent's certificate %s on %s", verb, end.UTC().Format(time.DateOnly))))
 	}
 	return out
 }

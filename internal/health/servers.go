@@ -1,9 +1,8 @@
 package health
 
 import (
-	"fmt"
-
 	"healer/config"
+	"healer/internal/codes"
 	"healer/planner"
 	"healer/topology"
 )
@@ -15,10 +14,8 @@ func reachable(_ Facts, n topology.NodeState) []Finding {
 	if n.Reachable {
 		return nil
 	}
-	return []Finding{{
-		Node: n.Name, Code: "unreachable", Severity: Blocking, Detail: "the server cannot be queried: " + n.Problem,
-		Remedy: "start the server, or correct its dsn in the configuration file",
-	}}
+	return []Finding{codes.New("unreachable").On(n.Name).
+		Reportf(Blocking, "the server cannot be queried: %s", n.Problem)}
 }
 
 // untestedVersion warns of a server that is too new. One that is too old fails the prerequisites of its engine.
@@ -27,10 +24,9 @@ func untestedVersion(_ Facts, n topology.NodeState) []Finding {
 	if major <= newestTested {
 		return nil
 	}
-	return []Finding{{
-		Node: n.Name, Code: "version", Severity: Warning, Detail: fmt.Sprintf("PostgreSQL %d is newer than what Healer is tested with", major),
-		Remedy: fmt.Sprintf("use PostgreSQL %d to %d, or a newer Healer", oldestTested, newestTested),
-	}}
+	return []Finding{codes.New("version").On(n.Name).
+		Remedyf("use PostgreSQL %d to %d, or a newer Healer", oldestTested, newestTested).
+		Reportf(Warning, "PostgreSQL %d is newer than what Healer is tested with", major)}
 }
 
 // prerequisites passes on the engine's findings. The planner refuses a node that has a blocking one.
@@ -54,11 +50,9 @@ func unlimitedWAL(f Facts, n topology.NodeState) []Finding {
 	if why == "" {
 		return nil
 	}
-	return []Finding{{
-		Node: n.Name, Code: "wal_unlimited", Severity: Warning,
-		Detail: "retained WAL has no limit, and can fill the disk if another node stays down. The agent would derive a limit from the free space for pg_wal, but cannot measure that: " + why,
-		Remedy: "set slots.max_bytes to half of the free space on that disk, or let the agent measure it: docs/nodes.md#a-long-absence",
-	}}
+	return []Finding{codes.New("wal_unlimited").On(n.Name).
+		Reportf(Warning, "retained WAL has no limit, and can fill the disk if another node stays down. "+
+			"The agent would derive a limit from the free space for pg_wal, but cannot measure that: %s", why)}
 }
 
 // rewound passes on the planner's refusal of a node that has lost transactions which other nodes have applied. The node does not
@@ -83,16 +77,11 @@ func unproven(f Facts, n topology.NodeState) []Finding {
 func clusterSize(f Facts) []Finding {
 	switch {
 	case len(f.Config.Nodes) == 1:
-		return []Finding{{
-			Code: "single_node", Severity: Info, Detail: "the cluster has only one node, so nothing is replicated yet",
-			Remedy: "healer node add NAME --dsn DSN --dry-run",
-		}}
+		return []Finding{codes.New("single_node").
+			Reportf(Info, "the cluster has only one node, so nothing is replicated yet")}
 	case len(f.Config.Nodes) == 2 && len(f.Config.Witnesses) == 0:
-		return []Finding{{
-			Code: "no_witness", Severity: Warning,
-			Detail: "two nodes without a witness: if one fails, the other has no majority, so Healer acts only with an operator's approval",
-			Remedy: "run `healer agent --witness` on a third machine, and list it under `witnesses` in the configuration file",
-		}}
+		return []Finding{codes.New("no_witness").Reportf(Warning, "two nodes without a witness: if one fails, "+
+			"the other has no majority, so Healer acts only with an operator's approval")}
 	}
 	return nil
 }
@@ -102,11 +91,8 @@ func noProfile(f Facts) []Finding {
 	if f.Config.Profile != "" {
 		return nil
 	}
-	return []Finding{{
-		Code: "no_profile", Severity: Info,
-		Detail: "the configuration file sets no profile, so agents fix problems between running nodes only where a setting explicitly allows it",
-		Remedy: "add `profile: hands_off` and reload the agents: docs/configuration.md#profile",
-	}}
+	return []Finding{codes.New("no_profile").Reportf(Info, "the configuration file sets no profile, "+
+		"so agents fix problems between running nodes only where a setting explicitly allows it")}
 }
 
 // unsurveyed reports a node on which some facts could not be read.
@@ -115,30 +101,23 @@ func unsurveyed(f Facts, n topology.NodeState) []Finding {
 	if err == nil {
 		return nil
 	}
-	return []Finding{{
-		Node: n.Name, Code: "not_asked", Severity: Warning, Detail: "the checks of tables, collations, standbys, " +
-			"Patroni and the clock may be incomplete: " + err.Error(),
-		Remedy: "run healer doctor again",
-	}}
+	return []Finding{codes.New("not_asked").On(n.Name).Reportf(Warning, "the checks of tables, collations, standbys, "+
+		"Patroni and the clock may be incomplete: %s", err)}
 }
 
 // unfinishedSurvey reports the facts about the whole cluster that could not be read.
 func unfinishedSurvey(f Facts) (out []Finding) {
 	if f.SequencesErr != nil {
-		out = append(out, Finding{
-			Code: "not_asked", Severity: Warning, Detail: "cannot compare the sequences of the nodes: " + f.SequencesErr.Error(), Remedy: "run healer doctor again",
-		})
+		out = append(out, codes.New("not_asked").
+			Reportf(Warning, "cannot compare the sequences of the nodes: %s", f.SequencesErr))
 	}
 	if f.DiscardedErr != nil {
-		out = append(out, Finding{
-			Code: "not_asked", Severity: Warning, Detail: "cannot read spock.exception_log: " + f.DiscardedErr.Error(), Remedy: "run healer doctor again",
-		})
+		out = append(out, codes.New("not_asked").
+			Reportf(Warning, "cannot read spock.exception_log: %s", f.DiscardedErr))
 	}
 	if f.UnreceivedErr != nil {
-		out = append(out, Finding{
-			Code: topology.FindingUnreceived, Severity: Info, Detail: "cannot check whether all subscriptions receive all tables: " + f.UnreceivedErr.Error(),
-			Remedy: "fix that error, and run healer doctor again",
-		})
+		out = append(out, codes.New(topology.FindingUnreceived).Remedy("fix that error, and run healer doctor again").
+			Reportf(Info, "cannot check whether all subscriptions receive all tables: %s", f.UnreceivedErr))
 	}
 	return out
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/setup/engines"
 	"healer/postgres"
 	"healer/topology"
@@ -48,19 +49,14 @@ func HostSettings() []string {
 func failover(f Facts, n topology.NodeState) (out []Finding) {
 	x := f.Servers[n.Name]
 	if x.Standby && f.Config.Recovery.Readmit != config.ReadmitByAgents {
-		out = append(out, Finding{
-			Node: n.Name, Code: "standby", Severity: Info,
-			Detail: "this node has a standby: if the standby is promoted without the latest transactions, " +
-				"replication from the node stays disabled until an operator readmits it",
-			Remedy: "set recovery: {readmit: auto}, and allow time for a failover with detection: {failover_grace: 30s}: docs/failover.md",
-		})
+		out = append(out, codes.New("standby").On(n.Name).
+			Reportf(Info, "this node has a standby: if the standby is promoted without the latest transactions, "+
+				"replication from the node stays disabled until an operator readmits it"))
 	}
 	if x.Patroni {
-		out = append(out, Finding{
-			Node: n.Name, Code: "patroni", Severity: Warning,
-			Detail: "Patroni manages the server, and drops replication slots that it does not know",
-			Remedy: "patronictl edit-config: ignore_slots: [" + ignored(n) + "]",
-		})
+		out = append(out, codes.New("patroni").On(n.Name).
+			Remedyf("patronictl edit-config: ignore_slots: [%s]", ignored(n)).
+			Reportf(Warning, "Patroni manages the server, and drops replication slots that it does not know"))
 	}
 	return out
 }
@@ -80,10 +76,10 @@ func ignored(n topology.NodeState) string {
 func standbys(f Facts, n topology.NodeState) (out []Finding) {
 	x := f.Servers[n.Name]
 	if len(x.SequenceGrants) > 0 {
-		out = append(out, Finding{
-			Node: n.Name, Code: "sequence_grant", Severity: Warning, Remedy: "on every node: " + strings.Join(x.SequenceGrants, "; "),
-			Detail: "Healer's role lacks the privilege to advance some sequences after a promotion, so they could generate the same value twice",
-		})
+		out = append(out, codes.New("sequence_grant").On(n.Name).
+			Remedyf("on every node: %s", strings.Join(x.SequenceGrants, "; ")).
+			Reportf(Warning, "Healer's role lacks the privilege to advance some sequences after a promotion, "+
+				"so they could generate the same value twice"))
 	}
 	for i := 1; i < len(x.Hosts); i++ {
 		c := standbyCheck{Host: x.Hosts[i], primary: x.Hosts[0], node: n}
@@ -115,7 +111,8 @@ type standbyCheck struct {
 }
 
 func (c *standbyCheck) add(s Severity, code, detail, remedy string) {
-	c.found = append(c.found, Finding{Node: c.node.Name, Code: code, Severity: s, Detail: "server " + c.Address + " " + detail, Remedy: remedy})
+	c.found = append(c.found, codes.New(code).On(c.node.Name).Remedy(remedy).
+		Reportf(s, "server %s %s", c.Address, detail))
 }
 
 // The ways to make a changed setting take effect.

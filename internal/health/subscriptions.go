@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/subtables"
 	"healer/planner"
 	"healer/postgres"
@@ -47,11 +48,9 @@ func subscriptions(f Facts, n topology.NodeState) (out []Finding) {
 	}
 	for _, name := range providers {
 		peer, _ := f.Observation.Node(name)
-		out = append(out, Finding{
-			Node: n.Name, Code: topology.FindingLinkMissing, Severity: Blocking,
-			Detail: fmt.Sprintf("%s does not subscribe to %s: if %s fails, Healer cannot tell which of its transactions are missing here", n.Name, name, name),
-			Remedy: subscribe(n, peer, f.Observation),
-		})
+		out = append(out, codes.New(topology.FindingLinkMissing).On(n.Name).Remedy(subscribe(n, peer, f.Observation)).
+			Reportf(Blocking, "%s does not subscribe to %s: if %s fails, "+
+				"Healer cannot tell which of its transactions are missing here", n.Name, name, name))
 	}
 	return out
 }
@@ -67,12 +66,10 @@ func foreignSubscriptions(f Facts, n topology.NodeState) []Finding {
 func unknownProviders(n topology.NodeState, s Severity, consequence string) (out []Finding) {
 	for _, sub := range n.Subscriptions {
 		if sub.Provider == "" {
-			out = append(out, Finding{
-				Node: n.Name, Code: topology.FindingLinkUnknown, Severity: s,
-				Detail: fmt.Sprintf("cannot tell which node is the publisher of subscription %q: %s", sub.Name, consequence),
-				Remedy: "no action needed if the publisher is outside the cluster; " +
-					"otherwise enable the subscription and start the publisher, so that Healer can identify the connection",
-			})
+			out = append(out, codes.New(topology.FindingLinkUnknown).On(n.Name).
+				Remedy("no action needed if the publisher is outside the cluster; otherwise enable the subscription "+
+					"and start the publisher, so that Healer can identify the connection").
+				Reportf(s, "cannot tell which node is the publisher of subscription %q: %s", sub.Name, consequence))
 		}
 	}
 	return out

@@ -1,10 +1,10 @@
 package health
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/sequences"
 	"healer/internal/subtables"
 	"healer/postgres"
@@ -30,11 +30,10 @@ func unreceivedTables(f Facts, n topology.NodeState) []Finding {
 
 func replicaIdentities(f Facts, n topology.NodeState) (out []Finding) {
 	for _, k := range f.Servers[n.Name].Keyless {
-		out = append(out, Finding{
-			Node: n.Name, Code: "no_key", Severity: Warning,
-			Detail: fmt.Sprintf("table %s is published without a key (replica identity %s): PostgreSQL refuses its UPDATEs and DELETEs", k.Table, k.Identity),
-			Remedy: "ALTER TABLE " + k.Table + " ADD PRIMARY KEY (...), or ALTER TABLE " + k.Table + " REPLICA IDENTITY FULL",
-		})
+		out = append(out, codes.New("no_key").On(n.Name).
+			Remedyf("ALTER TABLE %s ADD PRIMARY KEY (...), or ALTER TABLE %s REPLICA IDENTITY FULL", k.Table, k.Table).
+			Reportf(Warning, "table %s is published without a key (replica identity %s): "+
+				"PostgreSQL refuses its UPDATEs and DELETEs", k.Table, k.Identity))
 	}
 	return out
 }
@@ -44,12 +43,11 @@ func partialPublications(f Facts, n topology.NodeState) (out []Finding) {
 		if !subscribed(f, n.Name, pub.Publication) {
 			continue
 		}
-		out = append(out, Finding{
-			Node: n.Name, Code: "published_in_part", Severity: Warning,
-			Detail: fmt.Sprintf("publication %s does not publish %s: those changes make the nodes differ, "+
-				"and the comparison after a recovery would then delete or restore rows", pub.Publication, pub.LeavesOut),
-			Remedy: "ALTER PUBLICATION " + postgres.Ident(pub.Publication) + " SET (publish = 'insert, update, delete, truncate')",
-		})
+		out = append(out, codes.New("published_in_part").On(n.Name).
+			Remedyf("ALTER PUBLICATION %s SET (publish = 'insert, update, delete, truncate')",
+				postgres.Ident(pub.Publication)).
+			Reportf(Warning, "publication %s does not publish %s: those changes make the nodes differ, and the "+
+				"comparison after a recovery would then delete or restore rows", pub.Publication, pub.LeavesOut))
 	}
 	return out
 }
@@ -64,10 +62,9 @@ func subscribed(f Facts, node, publication string) bool {
 
 func sharedSequences(f Facts) (out []Finding) {
 	for _, c := range f.SharedSequences {
-		out = append(out, Finding{
-			Code: "sequence_shared", Severity: Warning, Remedy: strings.Join(sequences.Remedy(c), "\n"),
-			Detail: fmt.Sprintf("sequence %s generates the same values on %s and %s: if both nodes insert rows, their keys collide", c.Sequence, c.Nodes[0], c.Nodes[1]),
-		})
+		out = append(out, codes.New("sequence_shared").Remedy(strings.Join(sequences.Remedy(c), "\n")).
+			Reportf(Warning, "sequence %s generates the same values on %s and %s: if both nodes insert rows, "+
+				"their keys collide", c.Sequence, c.Nodes[0], c.Nodes[1]))
 	}
 	return out
 }
@@ -79,10 +76,7 @@ func forcedRowSecurity(f Facts, n topology.NodeState) []Finding {
 	if len(s.RowSecurity) == 0 {
 		return nil
 	}
-	return []Finding{{
-		Node: n.Name, Code: "row_security", Severity: Blocking,
-		Detail: fmt.Sprintf("FORCE ROW LEVEL SECURITY hides rows from role %s, so Healer can neither replay nor compare these tables: %s",
-			s.Role, strings.Join(s.RowSecurity, ", ")),
-		Remedy: "ALTER ROLE " + postgres.Ident(s.Role) + " BYPASSRLS",
-	}}
+	return []Finding{codes.New("row_security").On(n.Name).Remedyf("ALTER ROLE %s BYPASSRLS", postgres.Ident(s.Role)).
+		Reportf(Blocking, "FORCE ROW LEVEL SECURITY hides rows from role %s, "+
+			"so Healer can neither replay nor compare these tables: %s", s.Role, strings.Join(s.RowSecurity, ", "))}
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/data/migration/journal"
 	"healer/planner"
 	"healer/topology"
@@ -27,10 +28,10 @@ func noTriggersKey(f Facts) []Finding {
 	if mayOvertake(f.Config) {
 		detail += ", and " + overtakingRisk
 	}
-	return []Finding{{
-		Code: "no_ddl_triggers", Severity: Info, Detail: detail,
-		Remedy: "add " + keys + " to the configuration file, run the SQL that healer grants prints, and reload the agents: docs/migrations.md#switch-it-on",
-	}}
+	return []Finding{codes.New("no_ddl_triggers").
+		Remedyf("add %s to the configuration file, run the SQL that healer grants prints, and reload the agents: "+
+			"docs/migrations.md#switch-it-on", keys).
+		Reportf(Info, "%s", detail)}
 }
 
 // unfitRelease names the release to install on a node that cannot apply recorded schema changes.
@@ -91,20 +92,19 @@ func outsideReaders(f Facts, n topology.NodeState) (found []Finding) {
 	server, listed := f.Servers[n.Name], f.Config.Schema.OutsideReaders
 	slots := server.unprepared(listed)
 	if len(slots) > 0 {
-		found = append(found, Finding{
-			Node: n.Name, Code: "outside_reader", Severity: Warning,
-			Detail: "the consumers of the slots " + strings.Join(slots, ", ") + " may receive rows of healer_ddl.journal, and a subscriber without that table would stop. " +
-				"Until these consumers are prepared, migrations are not recorded, and so not replicated in order with the row changes",
-			Remedy: "on each such subscriber run `" + journal.SubscriberSQL + "`, and let any other reader ignore that table; then set `outside_readers: [" +
-				strings.Join(slices.Concat(listed, slots), ", ") + "]` under `schema`, and reload the agents",
-		})
+		found = append(found, codes.New("outside_reader").On(n.Name).
+			Remedyf("on each such subscriber run `%s`, and let any other reader ignore that table; then set "+
+				"`outside_readers: [%s]` under `schema`, and reload the agents",
+				journal.SubscriberSQL, strings.Join(slices.Concat(listed, slots), ", ")).
+			Reportf(Warning, "the consumers of the slots %s may receive rows of healer_ddl.journal, and a subscriber "+
+				"without that table would stop. Until these consumers are prepared, migrations are not recorded, "+
+				"and so not replicated in order with the row changes", strings.Join(slots, ", ")))
 	}
 	if names := server.Readers.Publications; len(names) > 0 {
-		found = append(found, Finding{
-			Node: n.Name, Code: "journal_published", Severity: Info,
-			Detail: "the publications " + strings.Join(names, ", ") + " include healer_ddl.journal, so CREATE SUBSCRIPTION and REFRESH PUBLICATION fail on a server without that table",
-			Remedy: "on such a server, first run `" + journal.SubscriberSQL + "`",
-		})
+		found = append(found, codes.New("journal_published").On(n.Name).
+			Remedyf("on such a server, first run `%s`", journal.SubscriberSQL).
+			Reportf(Info, "the publications %s include healer_ddl.journal, so CREATE SUBSCRIPTION and REFRESH "+
+				"PUBLICATION fail on a server without that table", strings.Join(names, ", ")))
 	}
 	return found
 }
@@ -138,10 +138,8 @@ func (s Server) Unrecorded(node string, obs topology.Observation, prepared []str
 	default:
 		return nil
 	}
-	return []Finding{{
-		Node: node, Code: "ddl_unrecorded", Severity: Warning, Remedy: "healer doctor",
-		Detail: "migrations are not recorded, because " + why + "; a crash can lose one, with the rows of its new tables",
-	}}
+	return []Finding{codes.New("ddl_unrecorded").On(node).Reportf(Warning, "migrations are not recorded, because %s; "+
+		"a crash can lose one, with the rows of its new tables", why)}
 }
 
 // unrecorded leaves out the modes in which agents switch no recording on, and a node that has yet to get its links.

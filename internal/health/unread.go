@@ -1,10 +1,10 @@
 package health
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -34,11 +34,11 @@ func unreadSlots(f Facts, n topology.NodeState) (out []Finding) {
 		if s.Active || s.Kind != topology.SlotMesh && s.Kind != topology.SlotForeign || slices.Contains(used, s.Name) {
 			continue
 		}
-		out = append(out, Finding{
-			Node: n.Name, Code: topology.FindingSlotUnread, Severity: Warning,
-			Detail: fmt.Sprintf("slot %q is inactive and belongs to no node's subscription: it retains %s of WAL", s.Name, topology.SizeText(s.RetainedBytes)),
-			Remedy: fmt.Sprintf("unless a consumer outside the cluster needs it, on %s: SELECT pg_drop_replication_slot(%s)", n.Name, postgres.Literal(s.Name)),
-		})
+		out = append(out, codes.New(topology.FindingSlotUnread).On(n.Name).
+			Remedyf("unless a consumer outside the cluster needs it, on %s: SELECT pg_drop_replication_slot(%s)",
+				n.Name, postgres.Literal(s.Name)).
+			Reportf(Warning, "slot %q is inactive and belongs to no node's subscription: it retains %s of WAL",
+				s.Name, topology.SizeText(s.RetainedBytes)))
 	}
 	return out
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -32,15 +33,15 @@ func (u Unreplicated) Findings(accepted bool) (found []topology.Finding) {
 	switch {
 	case !u.LargeObjects:
 	case !accepted:
-		found = append(found, topology.Finding{
-			Code: "large_objects", Detail: "a failover would lose this node's large objects, which logical replication does not copy",
-			Remedy: "move them to bytea columns; or accept that with primary: {may_lose_large_objects: true}",
-		})
+		found = append(found, codes.New("large_objects").
+			Remedy("move them to bytea columns; or accept that with primary: {may_lose_large_objects: true}").
+			Findingf("a failover would lose this node's large objects, which logical replication does not copy"))
 	case len(u.OIDsBehind) > 0:
-		found = append(found, topology.Finding{
-			Code: "large_objects", Detail: "after a failover, " + strings.Join(u.OIDsBehind, " or ") + " could reuse the OIDs of this node's large objects",
-			Remedy: "wait while agents advance the OID counters; they need ddl_triggers, installed by this version of healer grants",
-		})
+		found = append(found, codes.New("large_objects").
+			Remedy("wait while agents advance the OID counters; they need ddl_triggers, "+
+				"installed by this version of healer grants").
+			Findingf("after a failover, %s could reuse the OIDs of this node's large objects",
+				strings.Join(u.OIDsBehind, " or ")))
 	default:
 		lost = append(lost, "large objects")
 	}
@@ -48,9 +49,7 @@ func (u Unreplicated) Findings(accepted bool) (found []topology.Finding) {
 	if len(lost) == 0 {
 		return found
 	}
-	return append(found, topology.Finding{
-		Code: "not_replicated", Detail: "a failover would lose " + strings.Join(lost, "; "), Remedy: "docs/roles.md#what-a-failover-loses",
-	})
+	return append(found, codes.New("not_replicated").Findingf("a failover would lose %s", strings.Join(lost, "; ")))
 }
 
 // irreproducible reports what makes the other nodes' schemas or rows differ from the primary's for as long as it exists.
@@ -60,10 +59,8 @@ func (u Unreplicated) irreproducible() []topology.Finding {
 	if len(all) == 0 {
 		return nil
 	}
-	return []topology.Finding{{
-		Code: "not_reproducible", Detail: "no other node can reproduce " + strings.Join(all, "; "),
-		Remedy: "drop them on the primary, and build an invalid index again",
-	}}
+	return []topology.Finding{codes.New("not_reproducible").
+		Findingf("no other node can reproduce %s", strings.Join(all, "; "))}
 }
 
 // listed returns one phrase with the names, or none if there are no names.

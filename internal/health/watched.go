@@ -44,9 +44,7 @@ func keyGrants(f Facts, n topology.NodeState) []Finding {
 	if len(missing) == 0 {
 		return nil
 	}
-	return []Finding{{
-		Node: n.Name, Code: "grant", Severity: Warning, Remedy: strings.Join(missing, ";\n"),
-		Detail: "Healer's role lacks the privileges to check some foreign keys of replicated tables, " +
-			"so it cannot find orphaned rows there, and refuses repairs that depend on those keys",
-	}}
+	return []Finding{codes.New("grant").On(n.Name).Remedy(strings.Join(missing, ";\n")).
+		Reportf(Warning, "Healer's role lacks the privileges to check some foreign keys of replicated tables, "+
+			"so it cannot find orphaned rows there, and refuses repairs that depend on those keys")}
 }

@@ -1,11 +1,11 @@
 package health
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -32,11 +32,9 @@ type ReplicaTrigger struct {
 func primaryRights(f Facts, n topology.NodeState) (out []Finding) {
 	needs := f.Servers[n.Name].Primary
 	if len(needs.Grants) > 0 {
-		x := Finding{
-			Node: n.Name, Code: "primary_rights", Severity: Warning, Remedy: strings.Join(needs.Grants, "; "),
-			Detail: "Healer's role lacks a privilege that it needs when the primary changes: " +
-				"to terminate client sessions on the old primary, or to advance all sequences on the new one",
-		}
+		x := codes.New("primary_rights").On(n.Name).Remedy(strings.Join(needs.Grants, "; ")).
+			Reportf(Warning, "Healer's role lacks a privilege that it needs when the primary changes: "+
+				"to terminate client sessions on the old primary, or to advance all sequences on the new one")
 		if f.Config.Writers == config.WritersPrimary {
 			x.Severity = Blocking
 			x.Detail = "`writers` is set to primary, but Healer's role lacks a privilege to switch the server to " +
@@ -45,11 +43,8 @@ func primaryRights(f Facts, n topology.NodeState) (out []Finding) {
 		out = append(out, x)
 	}
 	if needs.NoAlterSystem {
-		out = append(out, Finding{
-			Node: n.Name, Code: "allow_alter_system", Severity: Blocking,
-			Detail: "`writers` is set to primary, but allow_alter_system is off, so agents cannot switch the server to read-only and back",
-			Remedy: "set allow_alter_system = on in postgresql.conf and reload the server, or set writers to all",
-		})
+		out = append(out, codes.New("allow_alter_system").On(n.Name).Reportf(Blocking, "`writers` is set to primary, "+
+			"but allow_alter_system is off, so agents cannot switch the server to read-only and back"))
 	}
 	return out
 }
@@ -64,11 +59,9 @@ func readOnlyDatabases(f Facts, n topology.NodeState) []Finding {
 	for _, name := range others {
 		sql = append(sql, "ALTER DATABASE "+name+" SET default_transaction_read_only = off")
 	}
-	return []Finding{{
-		Node: n.Name, Code: "read_only_databases", Severity: Warning, Remedy: strings.Join(sql, "; "),
-		Detail: "`writers` is set to primary, so these other databases on the server are also read-only " +
-			"while the node is not the primary: " + strings.Join(others, ", "),
-	}}
+	return []Finding{codes.New("read_only_databases").On(n.Name).Remedy(strings.Join(sql, "; ")).
+		Reportf(Warning, "`writers` is set to primary, so these other databases on the server are also read-only "+
+			"while the node is not the primary: %s", strings.Join(others, ", "))}
 }
 
 // readOnlyTriggers warns of triggers that would stop replication on a read-only node. An apply worker writes despite
@@ -82,9 +75,8 @@ func readOnlyTriggers(f Facts, n topology.NodeState) []Finding {
 		return nil
 	}
 	slices.Sort(sql)
-	return []Finding{{
-		Node: n.Name, Code: "read_only_trigger", Severity: Warning, Remedy: strings.Join(slices.Compact(sql), "; "),
-		Detail: fmt.Sprintf("`writers` is set to primary, so replication to a read-only node stops if one of these triggers writes: %s. "+
-			"The remedy lets the subscription's owner write on every node, so applications must not log in as that role", strings.Join(slices.Compact(names), ", ")),
-	}}
+	return []Finding{codes.New("read_only_trigger").On(n.Name).Remedy(strings.Join(slices.Compact(sql), "; ")).
+		Reportf(Warning, "`writers` is set to primary, so replication to a read-only node stops if one of these "+
+			"triggers writes: %s. The remedy lets the subscription's owner write on every node, "+
+			"so applications must not log in as that role", strings.Join(slices.Compact(names), ", "))}
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 // Barrier waits for replication to catch up, so that a comparison does not mistake lag for a difference. Group.Barrier is one.
@@ -30,9 +30,8 @@ func Within(limit time.Duration, wait Barrier, late func(error) error) Barrier {
 // ByFlag is like Within, for a timeout set by a command-line flag. The error tells the operator which flag to raise.
 func ByFlag(flag string, limit time.Duration, wait Barrier) Barrier {
 	return Within(limit, wait, func(err error) error {
-		return &topology.Fault{
-			Class: topology.Transient, Code: "replication_late", Err: err,
-			Hint: "run healer status to see what delays replication, or allow more time with " + flag,
-		}
+		return codes.New("replication_late").Transient().
+			Remedyf("run healer status to see what delays replication, or allow more time with %s", flag).
+			Wrap(err)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -20,11 +21,14 @@ func (g *Group) NewFence(ctx context.Context) error {
 	for _, before := range g.Nodes {
 		n, _ := now.Node(before.Name)
 		if before.Reachable && !n.Reachable {
-			return topology.Faultf(topology.Conflict, "node_unreachable", "node %s has become unreachable, so its rows are not repaired now", before.Name)
+			return codes.New("node_unreachable").Conflict().
+				Errorf("node %s has become unreachable, so its rows are not repaired now", before.Name)
 		}
 		for _, f := range n.Fences {
 			if _, known := before.FenceOf(f.Origin); !known && slices.Contains(names, f.Origin) && !now.Rebuilding(f.Origin) {
-				return topology.Faultf(topology.Conflict, "node_fenced", "the subscription of %s to %s was disabled (fenced) while their rows were being compared, because agents have declared %[2]s failed; compare again when it has rejoined", n.Name, f.Origin)
+				return codes.New("node_fenced").Conflict().Errorf("the subscription of %s to %s was disabled (fenced) "+
+					"while their rows were being compared, because agents have declared %[2]s failed; "+
+					"compare again when it has rejoined", n.Name, f.Origin)
 			}
 		}
 	}

@@ -2,13 +2,12 @@ package mesh
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -72,10 +71,8 @@ func (g *Group) Unreachable() error {
 // NodeUnreachable returns the fault for a node that could not be read.
 func NodeUnreachable(n topology.NodeState, hint string) *topology.Fault {
 	attempts := strings.Split(strings.TrimSpace(n.Problem), "\n") // the driver reports each connection attempt on its own line
-	return &topology.Fault{
-		Class: topology.Transient, Code: "node_unreachable", Node: n.Name, Hint: hint,
-		Err: errors.New(strings.TrimSpace(attempts[len(attempts)-1])),
-	}
+	return codes.New("node_unreachable").On(n.Name).Transient().Remedy(hint).
+		Errorf("%s", strings.TrimSpace(attempts[len(attempts)-1]))
 }
 
 // UnknownProvider returns a fault if a node has a subscription whose provider is not known yet and may be in the group. Links may
@@ -84,8 +81,9 @@ func (g *Group) UnknownProvider() error {
 	for _, from := range g.Nodes {
 		for _, to := range g.Nodes {
 			if sub, unknown := to.UnknownTo(from.Name); unknown {
-				return topology.Faultf(topology.Transient, topology.FindingLinkUnknown,
-					"cannot tell yet whether the publisher of subscription %s on %s is node %s, so Healer waits; if this persists, run healer doctor", sub.Name, to.Name, from.Name)
+				return codes.New(topology.FindingLinkUnknown).Transient().
+					Errorf("cannot tell yet whether the publisher of subscription %s on %s is node %s, "+
+						"so Healer waits; if this persists, run healer doctor", sub.Name, to.Name, from.Name)
 			}
 		}
 	}
@@ -98,11 +96,9 @@ func (g *Group) Unlinked() error {
 	for i, a := range names {
 		for _, b := range names[i+1:] {
 			if !slices.Contains(g.Links, engine.Pair{From: a, To: b}) && !slices.Contains(g.Links, engine.Pair{From: b, To: a}) {
-				return &topology.Fault{
-					Class: topology.Permanent, Code: "no_subscription", Node: a,
-					Hint: "healer status shows the subscriptions that are known",
-					Err:  fmt.Errorf("neither %s nor %s subscribes to the other", a, b),
-				}
+				return codes.New("no_subscription").On(a).
+					Remedy("healer status shows the subscriptions that are known").
+					Errorf("neither %s nor %s subscribes to the other", a, b)
 			}
 		}
 	}
@@ -116,7 +112,8 @@ func (g *Group) Server(node string) Server { return g.mesh.servers[node] }
 func (g *Group) Session(ctx context.Context, node string) (*pgconn.PgConn, error) {
 	s, ok := g.mesh.servers[node]
 	if !ok {
-		return nil, topology.Faultf(topology.Permanent, "node_unknown", "node %q has no dsn: check its name, and its entry under `nodes` in the configuration file", node)
+		return nil, codes.New("node_unknown").
+			Errorf("node %q has no dsn: check its name, and its entry under `nodes` in the configuration file", node)
 	}
 	return s.Session(ctx)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -80,9 +81,9 @@ func (d Discarded) Finding() topology.Finding {
 	if len(d.Commits) > 1 {
 		what = fmt.Sprintf("%d transactions of %s, the last", len(d.Commits), d.From)
 	}
-	return topology.Finding{
-		Code:   "transactions_discarded",
-		Detail: fmt.Sprintf("Spock has discarded %s committed at %s: rows may be missing or outdated", what, d.last().Format(time.RFC3339)),
-		Remedy: "see the errors in spock.exception_log on " + d.To + ". This finding clears once a comparison finds the rows equal: healer verify --repair --dry-run",
-	}
+	return codes.New("transactions_discarded").
+		Remedyf("see the errors in spock.exception_log on %s. "+
+			"This finding clears once a comparison finds the rows equal: healer verify --repair --dry-run", d.To).
+		Findingf("Spock has discarded %s committed at %s: rows may be missing or outdated",
+			what, d.last().Format(time.RFC3339))
 }

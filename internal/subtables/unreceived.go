@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -67,7 +68,8 @@ func Names(tables []topology.TableName) string {
 
 // Finding describes the unreceived tables as a problem to report for the subscriber.
 func (u Unreceived) Finding() topology.Finding {
-	f := topology.Finding{Code: topology.FindingUnreceived, Detail: fmt.Sprintf("%s does not receive the changes that %s makes to %s: ", u.To, u.From, u.Names())}
+	f := codes.New(topology.FindingUnreceived).
+		Findingf("%s does not receive the changes that %s makes to %s: ", u.To, u.From, u.Names())
 	if u.Extension == "" {
 		f.Detail += fmt.Sprintf("subscription %q needs a refresh", u.Subscription)
 		f.Remedy = "healer link refresh --dry-run"

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/mesh"
 	"healer/internal/sql/db"
@@ -176,7 +177,8 @@ func (o Offer) Finding(tables []topology.TableName) topology.Finding {
 	if len(tables) > len(quoted) {
 		list += ", ..."
 	}
-	f := topology.Finding{Code: "table_withheld", Detail: fmt.Sprintf("%s does not receive the changes that %s makes to %s: ", o.To, o.From, Names(tables))}
+	f := codes.New("table_withheld").
+		Findingf("%s does not receive the changes that %s makes to %s: ", o.To, o.From, Names(tables))
 	if len(o.Gone) == 0 {
 		f.Detail += "the cause is a table that is no longer in publication " + strings.Join(o.Subscription.Publications, " or ")
 		f.Remedy = fmt.Sprintf("on %s, create any table that was dropped, then run: ALTER PUBLICATION %s ADD TABLE %s; or, if the removal is intended, on %s: "+
@@ -211,7 +213,9 @@ func refuseWithheld(ctx context.Context, g *mesh.Group, refreshed []engine.Pair)
 		}
 		if len(tables) > 0 {
 			f := o.Finding(tables)
-			return &topology.Fault{Class: topology.Permanent, Code: f.Code, Node: o.From, Hint: f.Remedy, Err: fmt.Errorf("%s; Healer cannot tell whether that is intended, and leaves the subscription as it is", f.Detail)}
+			return codes.New(f.Code).On(o.From).Remedy(f.Remedy).
+				Errorf("%s; Healer cannot tell whether that is intended, and leaves the subscription as it is",
+					f.Detail)
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"healer/config"
 	"healer/events"
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/repair/repairs"
@@ -343,7 +344,8 @@ func (r *run) executor(handlers map[planner.StepKind]executor.Handler, rules ste
 }
 
 func unsupportedStep(_ context.Context, p planner.Plan, s planner.Step) (executor.Result, error) {
-	return executor.Result{}, topology.Faultf(topology.Permanent, "unknown_step", "internal error (please report it as a bug): a plan of kind %s has no step %s", p.Kind, s.Kind)
+	return executor.Result{}, codes.New("unknown_step").
+		Errorf("internal error (please report it as a bug): a plan of kind %s has no step %s", p.Kind, s.Kind)
 }
 
 type noPublisher struct{}

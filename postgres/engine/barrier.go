@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/postgres"
 	"healer/postgres/mark"
@@ -170,9 +171,7 @@ func (e *Engine) awaitApplied(ctx context.Context, p awaitedLink, lsn topology.L
 }
 
 func disabled(d Dialect, node, subscription string) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "subscription_disabled", Node: node,
-		Hint: "unless a rebuild is running, enable it on " + node + ": " + d.Enable(subscription),
-		Err:  fmt.Errorf("subscription %q is disabled, by an operator or for a rebuild of this node", subscription),
-	}
+	return codes.New("subscription_disabled").On(node).
+		Remedyf("unless a rebuild is running, enable it on %s: %s", node, d.Enable(subscription)).
+		Errorf("subscription %q is disabled, by an operator or for a rebuild of this node", subscription)
 }

@@ -2,9 +2,9 @@ package engine
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/rules/term"
 	"healer/internal/sql/db"
 	"healer/postgres"
@@ -215,11 +215,9 @@ func (e *Engine) subscriptionsTo(ctx context.Context, node string, providers ...
 		}
 		at := slices.IndexFunc(subs, reads)
 		if at < 0 {
-			return nil, nil, &topology.Fault{
-				Class: topology.Transient, Code: "no_subscription", Node: node,
-				Hint: "create the subscription, or let Healer's role read pg_subscription.subconninfo",
-				Err:  fmt.Errorf("cannot find a subscription that reads from %s", provider),
-			}
+			return nil, nil, codes.New("no_subscription").On(node).Transient().
+				Remedy("create the subscription, or let Healer's role read pg_subscription.subconninfo").
+				Errorf("cannot find a subscription that reads from %s", provider)
 		}
 		out = append(out, subs[at])
 	}

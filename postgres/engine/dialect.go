@@ -1,6 +1,9 @@
 package engine
 
-import "healer/topology"
+import (
+	"healer/internal/codes"
+	"healer/topology"
+)
 
 // Dialect has what is specific to one replication engine: the SQL that reads its
 // catalogs, and its operations. Everything else is in Engine.
@@ -99,9 +102,7 @@ const CodeUnsupported = "engine_unsupported"
 
 // Unsupported returns the error for an operation that an engine does not support.
 func Unsupported(engine, what, remedy string) error {
-	f := topology.Faultf(topology.Permanent, CodeUnsupported, "%s cannot %s", engine, what)
-	f.Hint = remedy
-	return f
+	return codes.New(CodeUnsupported).Remedy(remedy).Errorf("%s cannot %s", engine, what)
 }
 
 // choose determines from a node's catalogs which engine it runs. A native subscription takes precedence, because an extension

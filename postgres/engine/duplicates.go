@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
@@ -87,7 +88,9 @@ func (e *Engine) MarkDuplicates(ctx context.Context, node string, made, removed 
 	for _, d := range made {
 		name, fits := mark.Duplicate(s.Database(), d)
 		if !fits {
-			return topology.Faultf(topology.Permanent, "duplicate_undecided", "%s, and their primary keys are too long for Healer to resolve this duplicate: change or delete one of the rows by hand (docs/troubleshooting.md#changing-a-row-on-one-node)", d)
+			return codes.New("duplicate_undecided").
+				Errorf("%s, and their primary keys are too long for Healer to resolve this duplicate: "+
+					"change or delete one of the rows by hand (docs/troubleshooting.md#changing-a-row-on-one-node)", d)
 		}
 		wanted = append(wanted, name)
 	}

@@ -3,6 +3,7 @@ package engine
 import (
 	"slices"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -25,9 +26,8 @@ func (e *Engine) correctEmptyNodes(o topology.Observation) {
 }
 
 func missingExtension(d Dialect) topology.Finding {
-	return topology.Finding{
-		Code: "engine_missing", Blocking: true, Detail: "the database has no extension " + d.Extension(),
-		Remedy: "if the server is new: CREATE EXTENSION " + d.Extension() + ", and add the node as the documentation of " + d.Extension() +
-			" describes; otherwise correct dsn or engine in the configuration file",
-	}
+	return codes.New("engine_missing").Unready(true).
+		Remedyf("if the server is new: CREATE EXTENSION %s, and add the node as the documentation of %s describes; "+
+			"otherwise correct dsn or engine in the configuration file", d.Extension(), d.Extension()).
+		Findingf("the database has no extension %s", d.Extension())
 }

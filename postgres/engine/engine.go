@@ -2,12 +2,12 @@ package engine
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"sync"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -106,10 +106,7 @@ func (e *Engine) Nodes() []string { return slices.Clone(e.names) }
 func (e *Engine) server(node string) (*postgres.Server, error) {
 	s, ok := e.servers[node]
 	if !ok {
-		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: "unknown_node", Node: node,
-			Hint: "use a node name from the configuration file", Err: fmt.Errorf("node %q is not configured", node),
-		}
+		return nil, codes.New("unknown_node").On(node).Errorf("node %q is not configured", node)
 	}
 	return s, nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
@@ -156,11 +157,8 @@ func (e *Engine) addNeeded(ctx context.Context, w *neededTables, node, peer, aut
 			shape.Sifted, shape.Filter = shape.Filter, ""
 		}
 		if old, twice := w.tables[t]; twice && !old.sameRows(shape) {
-			return &topology.Fault{
-				Class: topology.Permanent, Code: "publications_differ", Node: node,
-				Hint: "publish the table with the same row filter and columns on every node",
-				Err:  errors.New("table " + t.String() + " has different row filters (WHERE) or column lists in different publications"),
-			}
+			return codes.New("publications_differ").On(node).Errorf("table %s has different row filters (WHERE) or "+
+				"column lists in different publications", t.String())
 		}
 		w.tables[t] = shape
 		here, ok := ours[t].union()

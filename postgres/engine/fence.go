@@ -3,11 +3,11 @@ package engine
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
@@ -76,8 +76,8 @@ func (e *Engine) Fence(ctx context.Context, node string, sub topology.Subscripti
 		return topology.Fence{}, err
 	}
 	if sub.Provider == "" {
-		return topology.Fence{}, topology.Faultf(topology.Permanent, "no_provider",
-			"%s: cannot disable subscription %q for a recovery, because Healer cannot tell which node is its publisher: run healer doctor", node, sub.Name)
+		return topology.Fence{}, codes.New("no_provider").Errorf("%s: cannot disable subscription %q for a recovery, "+
+			"because Healer cannot tell which node is its publisher: run healer doctor", node, sub.Name)
 	}
 	t, err := e.dialectOf(ctx, s)
 	if err != nil {
@@ -165,11 +165,10 @@ func fenceTx(ctx context.Context, tx postgres.Tx, s *postgres.Server, t nodeDial
 			continue
 		}
 		if m.Fence.Origin != sub.Provider {
-			return topology.Fence{}, &topology.Fault{
-				Class: topology.Conflict, Code: "fenced_otherwise", Node: s.Name(),
-				Hint: "wait for the other recovery to finish",
-				Err:  fmt.Errorf("subscription %q is already disabled for the recovery of %s, not of %s", now.name, m.Fence.Origin, sub.Provider),
-			}
+			return topology.Fence{}, codes.New("fenced_otherwise").On(s.Name()).Conflict().
+				Remedy("wait for the other recovery to finish").
+				Errorf("subscription %q is already disabled for the recovery of %s, not of %s",
+					now.name, m.Fence.Origin, sub.Provider)
 		}
 		// Keep an existing mark: it has the identity that was known when the node was lost.
 		fence.Identity, fence.Mark, marked = m.Fence.Identity, name, true
@@ -222,8 +221,9 @@ func (e *Engine) Unfence(ctx context.Context, node string, fence topology.Fence)
 	}
 	m, ok := mark.ParseFence(s.Database(), fence.Mark)
 	if !ok {
-		return topology.Faultf(topology.Permanent, "bad_mark", "%s: internal error: cannot enable subscription %q again, because replication origin %q, which marks it as disabled by Healer, "+
-			"is not named as expected in database %s (please report this as a bug)", node, fence.Subscription, fence.Mark, s.Database())
+		return codes.New("bad_mark").Errorf("%s: internal error: cannot enable subscription %q again, because "+
+			"replication origin %q, which marks it as disabled by Healer, is not named as expected in database %s "+
+			"(please report this as a bug)", node, fence.Subscription, fence.Mark, s.Database())
 	}
 	t, err := e.dialectOf(ctx, s)
 	if err != nil {
@@ -297,11 +297,8 @@ func (e *Engine) awaitStop(ctx context.Context, s *postgres.Server, t nodeDialec
 			return denied
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
-			return &topology.Fault{
-				Class: topology.Transient, Code: "worker_running", Node: s.Name(),
-				Hint: "find the session that blocks the apply worker with pg_blocking_pids(), and terminate it",
-				Err:  fmt.Errorf("subscription %q is disabled, but its apply worker is still in a transaction: %w", now.Name, err),
-			}
+			return codes.New("worker_running").On(s.Name()).Transient().
+				Errorf("subscription %q is disabled, but its apply worker is still in a transaction: %w", now.Name, err)
 		}
 		if err != nil {
 			return err
@@ -310,9 +307,7 @@ func (e *Engine) awaitStop(ctx context.Context, s *postgres.Server, t nodeDialec
 }
 
 func noSubscription(s *postgres.Server, sub topology.Subscription) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "no_subscription", Node: s.Name(),
-		Hint: "its replication progress was lost with it: rebuild the node",
-		Err:  fmt.Errorf("subscription %q (oid %d) does not exist", sub.Name, sub.ID),
-	}
+	return codes.New("no_subscription").On(s.Name()).
+		Remedy("its replication progress was lost with it: rebuild the node").
+		Errorf("subscription %q (oid %d) does not exist", sub.Name, sub.ID)
 }

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/postgres/grants"
 	"healer/postgres/mark"
@@ -26,10 +27,9 @@ func settingNames() []string {
 func findings(d Dialect, b base, c catalog, n topology.NodeState, peers int) []topology.Finding {
 	out := slices.Concat(settings(b), privileges(b), capacityFindings(b, c, n, peers), historyCapacityFindings(b, c, n, peers), subscriptionFindings(d, c, n), c.Oldest.findings())
 	if b.InRecovery {
-		out = append(out, topology.Finding{
-			Code: "in_recovery", Blocking: true, Detail: "the server is a standby",
-			Remedy: "promote it, or point the node's dsn at its primary",
-		})
+		out = append(out, codes.New("in_recovery").Unready(true).
+			Remedy("promote it, or point the node's dsn at its primary").
+			Findingf("the server is a standby"))
 	}
 	return out
 }
@@ -41,10 +41,8 @@ func settings(b base) []topology.Finding {
 		if !ok || got == value {
 			return
 		}
-		out = append(out, topology.Finding{
-			Code: name, Blocking: blocking, Detail: fmt.Sprintf("%s is %s: %s", name, got, why),
-			Remedy: fmt.Sprintf("ALTER SYSTEM SET %s = '%s'", name, value),
-		})
+		out = append(out, codes.New(name).Unready(blocking).Remedyf("ALTER SYSTEM SET %s = '%s'", name, value).
+			Findingf("%s is %s: %s", name, got, why))
 	}
 	want("wal_level", "logical", true, "the WAL cannot be decoded (a restart is needed to change it)")
 	want("track_commit_timestamp", "on", true, "conflicts cannot be resolved without commit timestamps (a restart is needed to change it)")
@@ -58,9 +56,8 @@ func privileges(b base) []topology.Finding {
 	role := postgres.Ident(b.Role)
 	missing := func(ok bool, what, remedy string) {
 		if !ok {
-			out = append(out, topology.Finding{
-				Code: "grant", Blocking: true, Detail: "role " + b.Role + " may not " + what, Remedy: remedy,
-			})
+			out = append(out, codes.New("grant").Unready(true).Remedy(remedy).
+				Findingf("role %s may not %s", b.Role, what))
 		}
 	}
 	replicate := "ALTER ROLE " + role + " REPLICATION"
@@ -71,11 +68,9 @@ func privileges(b base) []topology.Finding {
 	missing(b.ReplicaSet == nil || *b.ReplicaSet, "set session_replication_role",
 		"GRANT SET ON PARAMETER session_replication_role TO "+role)
 	if !b.ConnInfo {
-		out = append(out, topology.Finding{
-			Code: "grant", Remedy: "GRANT SELECT (subconninfo) ON pg_subscription TO " + role,
-			Detail: "role " + b.Role + " may not read pg_subscription.subconninfo: Healer has to identify publishers by their slots, and adding, " +
-				"readmitting or rebuilding a node needs --connection",
-		})
+		out = append(out, codes.New("grant").Remedyf("GRANT SELECT (subconninfo) ON pg_subscription TO %s", role).
+			Findingf("role %s may not read pg_subscription.subconninfo: Healer has to identify publishers by their "+
+				"slots, and adding, readmitting or rebuilding a node needs --connection", b.Role))
 	}
 	missing(b.Stats, "see what an apply worker is doing", "GRANT pg_read_all_stats TO "+role)
 	var denied []string
@@ -114,10 +109,9 @@ func capacityFindings(b base, c catalog, n topology.NodeState, peers int) []topo
 		if err != nil || limit-used >= need {
 			return
 		}
-		out = append(out, topology.Finding{
-			Code: code, Detail: fmt.Sprintf("%d of %s = %d are in use, and a recovery may need %d more", used, setting, limit, need),
-			Remedy: fmt.Sprintf("ALTER SYSTEM SET %s = '%d' (a restart is needed to change it)", setting, used+need),
-		})
+		out = append(out, codes.New(code).
+			Remedyf("ALTER SYSTEM SET %s = '%d' (a restart is needed to change it)", setting, used+need).
+			Findingf("%d of %s = %d are in use, and a recovery may need %d more", used, setting, limit, need))
 	}
 	// Receivers leave enough free themselves.
 	need("free_slots", "max_replication_slots", c.SlotsUsed-len(c.Receivers), slots)
@@ -138,11 +132,8 @@ func subscriptionFindings(d Dialect, c catalog, n topology.NodeState) []topology
 			out = append(out, skippedFinding(c, n, s))
 		}
 		if known && s.Unready > 0 {
-			out = append(out, topology.Finding{
-				Code:   "table_copy",
-				Detail: fmt.Sprintf("%d tables of subscription %q are not copied yet and are left out of a recovery", s.Unready, s.Name),
-				Remedy: "wait for the copy, or see the server's log for the reason",
-			})
+			out = append(out, codes.New("table_copy").Findingf("%d tables of subscription %q are not copied yet and "+
+				"are left out of a recovery", s.Unready, s.Name))
 		}
 	}
 	return out
@@ -157,12 +148,11 @@ func skippedFinding(c catalog, n topology.NodeState, s Subscription) topology.Fi
 			forget += "; SELECT pg_replication_origin_drop(" + postgres.Literal(name) + ")"
 		}
 	}
-	return topology.Finding{
-		Code: "transaction_skipped",
-		Detail: fmt.Sprintf("subscription %q has skipped a transaction, or is about to (ALTER SUBSCRIPTION ... SKIP): the transaction counts as applied, "+
-			"but its changes are missing on this node", s.Name),
-		Remedy: "healer verify --repair --dry-run shows the missing changes, and restores them without --dry-run; then, as a superuser: " + forget,
-	}
+	return codes.New("transaction_skipped").
+		Remedyf("healer verify --repair --dry-run shows the missing changes, and restores them without --dry-run; "+
+			"then, as a superuser: %s", forget).
+		Findingf("subscription %q has skipped a transaction, or is about to (ALTER SUBSCRIPTION ... SKIP): "+
+			"the transaction counts as applied, but its changes are missing on this node", s.Name)
 }
 
 // disabledFindings reports a subscription that is disabled, or that will be disabled at its first error.
@@ -179,17 +169,14 @@ func disabledFindings(d Dialect, s Subscription, n topology.NodeState) []topolog
 		if s.Halted {
 			why = "is disabled: " + d.Extension() + " disabled it after an error, see the server's log; with mode: auto, its agent enables it again"
 		}
-		out = append(out, topology.Finding{
-			Code: "subscription_disabled", Detail: fmt.Sprintf("subscription %q %s", s.Name, why),
-			Remedy: d.Enable(s.Name),
-		})
+		out = append(out, codes.New("subscription_disabled").Remedy(d.Enable(s.Name)).
+			Findingf("subscription %q %s", s.Name, why))
 	}
 	if s.DisableOnError {
-		out = append(out, topology.Finding{
-			Code:   "disable_on_error",
-			Detail: fmt.Sprintf("PostgreSQL disables subscription %q at the first error (disable_on_error), even if its publisher only restarts or the network fails", s.Name),
-			Remedy: "ALTER SUBSCRIPTION " + postgres.Ident(s.Name) + " SET (disable_on_error = false)",
-		})
+		out = append(out, codes.New("disable_on_error").
+			Remedyf("ALTER SUBSCRIPTION %s SET (disable_on_error = false)", postgres.Ident(s.Name)).
+			Findingf("PostgreSQL disables subscription %q at the first error (disable_on_error), "+
+				"even if its publisher only restarts or the network fails", s.Name))
 	}
 	return out
 }

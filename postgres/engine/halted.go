@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -34,11 +35,10 @@ func (h *Halted) Error() string {
 }
 
 func (h *Halted) fault(d Dialect) *topology.Fault {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: CodeHalted, Node: h.Node, Err: h,
-		Hint: "fix the error shown in the server log of " + h.Node + " (a plain DELETE of a conflicting row would replicate to all nodes), then run there: " +
-			d.Enable(h.Subscription),
-	}
+	return codes.New(CodeHalted).On(h.Node).
+		Remedyf("fix the error shown in the server log of %s (a plain DELETE of a conflicting row would replicate to "+
+			"all nodes), then run there: %s", h.Node, d.Enable(h.Subscription)).
+		Wrap(h)
 }
 
 // failing identifies a subscription by its node and OID.

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/codes"
 	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
@@ -83,11 +84,11 @@ func (e *Engine) findDiscarded(ctx context.Context, obs topology.Observation, or
 		}
 		since, err := e.oldestCommit(ctx, obs, n.Name, origin)
 		if at := fromMicros(micros); err == nil && at.After(since) {
-			n.Findings = append(slices.Clone(n.Findings), topology.Finding{
-				Code: "transactions_discarded", Blocking: true,
-				Detail: fmt.Sprintf("subscription %q has discarded a transaction of %s committed at %s: the node lacks changes that its replication origin counts as applied", sub.Name, origin, at),
-				Remedy: "on " + n.Name + ": " + t.resolve(sub.Name) + "healer verify --repair --dry-run once " + origin + " is back, because the survivors lack the discarded transactions",
-			})
+			n.Findings = append(slices.Clone(n.Findings), codes.New("transactions_discarded").Unready(true).
+				Remedyf("on %s: %shealer verify --repair --dry-run once %s is back, "+
+					"because the survivors lack the discarded transactions", n.Name, t.resolve(sub.Name), origin).
+				Findingf("subscription %q has discarded a transaction of %s committed at %s: "+
+					"the node lacks changes that its replication origin counts as applied", sub.Name, origin, at))
 		}
 		return err
 	})

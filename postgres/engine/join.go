@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -66,11 +67,9 @@ func (e *Engine) Published(ctx context.Context, node string, publications []stri
 	}
 	for _, p := range publications {
 		if !slices.Contains(there, p) {
-			return nil, &topology.Fault{
-				Class: topology.Permanent, Code: "no_publication", Node: node,
-				Hint: "on " + node + ": CREATE PUBLICATION " + postgres.Ident(p) + " FOR ..., as on the other nodes",
-				Err:  fmt.Errorf("there is no publication %q", p),
-			}
+			return nil, codes.New("no_publication").On(node).
+				Remedyf("on %s: CREATE PUBLICATION %s FOR ..., as on the other nodes", node, postgres.Ident(p)).
+				Errorf("there is no publication %q", p)
 		}
 	}
 	lines, err := readPublished(ctx, s, publications)
@@ -150,7 +149,9 @@ func (e *Engine) named(ctx context.Context, s *postgres.Server, name string) (Su
 	}
 	at := slices.IndexFunc(subs, func(sub Subscription) bool { return sub.Name == name })
 	if at < 0 {
-		return Subscription{}, topology.Faultf(topology.Transient, "no_subscription", "%s: subscription %q was dropped by another session just after Healer had created it: try again", s.Name(), name)
+		return Subscription{}, codes.New("no_subscription").Transient().
+			Errorf("%s: subscription %q was dropped by another session just after Healer had created it: try again",
+				s.Name(), name)
 	}
 	return subs[at], nil
 }

@@ -5,10 +5,10 @@ import (
 	"context"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/postgres/mark"
-	"healer/topology"
 )
 
 // DropSubscription drops a subscription with its fence marks (the server's records that Healer has disabled it) in one
@@ -175,7 +175,8 @@ func (e *Engine) ForgetMark(ctx context.Context, node, other, name string) error
 		return err
 	}
 	if other == "" || markSubject(s.Database(), name) != other {
-		return topology.Faultf(topology.Permanent, "not_ours", "%s: internal error (please report it as a bug): replication origin %q was not dropped, because it is not one that Healer created to track node %s", node, name, other)
+		return codes.New("not_ours").Errorf("%s: internal error (please report it as a bug): replication origin %q "+
+			"was not dropped, because it is not one that Healer created to track node %s", node, name, other)
 	}
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
 		have, err := postgres.LockMarks(ctx, tx, name)

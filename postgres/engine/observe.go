@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/postgres/conninfo"
@@ -280,19 +281,13 @@ func (t nodeDialect) unsupported(b base) *topology.Finding {
 	oldest, why := t.Oldest()
 	switch {
 	case b.Version < oldest:
-		return &topology.Finding{
-			Code: "version", Blocking: true,
-			Detail: fmt.Sprintf("PostgreSQL %d is too old: %s PostgreSQL %d", b.Version/10000, why, oldest/10000),
-			Remedy: fmt.Sprintf("upgrade to PostgreSQL %d or newer", oldest/10000),
-		}
+		return new(codes.New("version").Unready(true).Remedyf("upgrade to PostgreSQL %d or newer", oldest/10000).
+			Findingf("PostgreSQL %d is too old: %s PostgreSQL %d", b.Version/10000, why, oldest/10000))
 	case t.Extension() != "" && !b.has(t.Extension()):
 		return new(missingExtension(t))
 	case t.Extension() != "" && !b.Super:
-		return &topology.Finding{
-			Code: "engine_unread", Blocking: true,
-			Detail: fmt.Sprintf("role %s is not a superuser, which %s requires", b.Role, t.Name()),
-			Remedy: "ALTER ROLE " + postgres.Ident(b.Role) + " SUPERUSER",
-		}
+		return new(codes.New("engine_unread").Unready(true).Remedyf("ALTER ROLE %s SUPERUSER", postgres.Ident(b.Role)).
+			Findingf("role %s is not a superuser, which %s requires", b.Role, t.Name()))
 	}
 	return nil
 }
@@ -306,20 +301,14 @@ func (t nodeDialect) catalogsDiffer(err error) bool {
 func (t nodeDialect) unknownCatalogs(ctx context.Context, s *postgres.Server, cause error) topology.Finding {
 	version := "of an unknown version"
 	_ = s.JSON(ctx, &version, `SELECT to_jsonb(extversion) FROM pg_extension WHERE extname = $1`, t.Extension())
-	return topology.Finding{
-		Code: "engine_unread", Blocking: true,
-		Detail: fmt.Sprintf("Healer does not know the catalogs of extension %s %s: %v", t.Extension(), version, cause),
-		Remedy: "use a version of it that docs/engines.md lists, or a newer version of Healer",
-	}
+	return codes.New("engine_unread").Unready(true).
+		Remedy("use a version of it that docs/engines.md lists, or a newer version of Healer").
+		Findingf("Healer does not know the catalogs of extension %s %s: %v", t.Extension(), version, cause)
 }
 
 func historyFinding(timeline uint32, err error) topology.Finding {
-	return topology.Finding{
-		Code: "timeline_history", Blocking: true,
-		Detail: fmt.Sprintf("the history of timeline %d cannot be read: %v", timeline, err),
-		Remedy: "if the server refuses the connection, let Healer's role connect for replication (ALTER ROLE ... REPLICATION, pg_hba.conf); " +
-			"if the file is damaged, restore it in pg_wal from the WAL archive",
-	}
+	return codes.New("timeline_history").Unready(true).
+		Findingf("the history of timeline %d cannot be read: %v", timeline, err)
 }
 
 // Slots returns a node's logical slots with their kinds.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -33,10 +34,8 @@ func (t *openTransaction) findings() []topology.Finding {
 	if t.PID == 0 {
 		who, end = "prepared transaction "+postgres.Literal(t.GID), "ROLLBACK PREPARED "+postgres.Literal(t.GID)
 	}
-	return []topology.Finding{{
-		Code: "long_transaction",
-		Detail: fmt.Sprintf("%s (role %s, database %s) has been open since %s: no replication slot can be created until it ends, so healing may have to wait",
-			who, t.Role, t.Database, fromMicros(t.Since).UTC().Format(time.DateTime+"Z")),
-		Remedy: "let it finish or, to roll it back: " + end,
-	}}
+	return []topology.Finding{codes.New("long_transaction").Remedyf("let it finish or, to roll it back: %s", end).
+		Findingf("%s (role %s, database %s) has been open since %s: no replication slot can be created until it ends, "+
+			"so healing may have to wait",
+			who, t.Role, t.Database, fromMicros(t.Since).UTC().Format(time.DateTime+"Z"))}
 }

@@ -3,8 +3,8 @@ package engine
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -122,10 +122,8 @@ func (t nodeDialect) survey(ctx context.Context, s *postgres.Server) ([]topology
 	case t.catalogsDiffer(err):
 		out = append(out, t.unknownCatalogs(ctx, s, err))
 	default:
-		out = append(out, topology.Finding{
-			Code: "survey", Blocking: true, Detail: fmt.Sprintf("cannot check whether %s is set up as Healer needs: %v", p.Name(), err),
-			Remedy: "if permission is denied, let Healer's role read the extension's schema; otherwise check its version against docs/engines.md",
-		})
+		out = append(out, codes.New("survey").Unready(true).
+			Findingf("cannot check whether %s is set up as Healer needs: %v", p.Name(), err))
 	}
 	return out, nil
 }
@@ -182,11 +180,11 @@ func (e *Engine) sets(ctx context.Context, source, target, lost string) ([]strin
 		return nil, err
 	}
 	if len(out) > 0 {
-		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: "no_publication", Node: source,
-			Hint: "add the table to the same replication set on every node; if healer verify shows that " + target + " lacks earlier changes to the table, rebuild " + target,
-			Err:  fmt.Errorf("this node cannot supply the changes of failed node %s that %s has missed, because table %v is in none of this node's replication sets %q", lost, target, out[0], from.Publications),
-		}
+		return nil, codes.New("no_publication").On(source).
+			Remedyf("add the table to the same replication set on every node; "+
+				"if healer verify shows that %s lacks earlier changes to the table, rebuild %s", target, target).
+			Errorf("this node cannot supply the changes of failed node %s that %s has missed, because table %v is in "+
+				"none of this node's replication sets %q", lost, target, out[0], from.Publications)
 	}
 	return from.Publications, nil
 }

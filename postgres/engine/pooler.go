@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -33,10 +34,7 @@ func (e *Engine) pooler(ctx context.Context, s *postgres.Server, startedAt int64
 }
 
 func poolerFinding(s *postgres.Server) topology.Finding {
-	return topology.Finding{
-		Code: "pooler", Blocking: true,
-		Detail: "a connection pooler answers at " + s.Endpoint().String() + " instead of the server: it hides server failures, " +
-			"and supports neither replication connections nor session-level locks",
-		Remedy: "use the server's own port in the node's dsn",
-	}
+	return codes.New("pooler").Unready(true).
+		Findingf("a connection pooler answers at %s instead of the server: it hides server failures, "+
+			"and supports neither replication connections nor session-level locks", s.Endpoint().String())
 }

@@ -2,9 +2,9 @@ package engine
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/topology"
@@ -63,11 +63,11 @@ func (e *Engine) Publications(ctx context.Context, source, target, lost string) 
 	if len(uncovered) == 0 {
 		return via.Publications, nil
 	}
-	return nil, &topology.Fault{
-		Class: topology.Permanent, Code: "no_publication", Node: source,
-		Hint: "start the agent of " + source + ", which adds the table to publication " + pubAll + "; if healer verify shows that " + target + " lacks earlier changes to the table, rebuild " + target,
-		Err:  fmt.Errorf("this node cannot supply the changes of failed node %s that %s has missed, because no publication here includes all rows and columns of table %v", lost, target, uncovered[0]),
-	}
+	return nil, codes.New("no_publication").On(source).
+		Remedyf("start the agent of %s, which adds the table to publication %s; if healer verify shows that %s lacks "+
+			"earlier changes to the table, rebuild %s", source, pubAll, target, target).
+		Errorf("this node cannot supply the changes of failed node %s that %s has missed, "+
+			"because no publication here includes all rows and columns of table %v", lost, target, uncovered[0])
 }
 
 // published has an entry for each table of each publication.

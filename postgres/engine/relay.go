@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
@@ -35,7 +36,8 @@ func (e *Engine) MoveRelay(ctx context.Context, node string, sub topology.Subscr
 }
 
 func takeoverChanged(node string, sub topology.Subscription) error {
-	return topology.Faultf(topology.Conflict, "link_changed", "%s: cannot work on subscription %q, because another Healer agent or command is now working on it: wait for that to finish", node, sub.Name)
+	return codes.New("link_changed").Conflict().Errorf("%s: cannot work on subscription %q, "+
+		"because another Healer agent or command is now working on it: wait for that to finish", node, sub.Name)
 }
 
 // endRelayForFence ends a relay, within the transaction that disables its subscription because the provider is lost. Transactions
@@ -48,7 +50,9 @@ func endRelayForFence(ctx context.Context, tx postgres.Tx, s *postgres.Server, s
 		return err
 	}
 	if !idle {
-		return topology.Faultf(topology.Transient, "lock_held", "%s: cannot begin the recovery of %s yet, because an agent is still applying changes of %[2]s here, for a subscription that broke earlier: try again in a moment", s.Name(), m.Provider)
+		return codes.New("lock_held").Transient().
+			Errorf("%s: cannot begin the recovery of %s yet, because an agent is still applying changes of %[2]s "+
+				"here, for a subscription that broke earlier: try again in a moment", s.Name(), m.Provider)
 	}
 	to, err := topology.ParseLSN(progress)
 	if err != nil || to <= m.From {

@@ -2,10 +2,9 @@ package engine
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -51,10 +50,10 @@ func (e *Engine) ownPublications(ctx context.Context, s *postgres.Server, sets [
 		return nil, err
 	}
 	if out := missing(ours, need, anyShape); len(out) > 0 {
-		return nil, &topology.Fault{
-			Class: topology.Transient, Code: "no_publication", Node: s.Name(), Hint: "no action is needed: the agent of " + s.Name() + " adds the table, if it is running",
-			Err: fmt.Errorf("cannot decode the changes to table %v yet, because Healer's own publication %q does not include the table", out[0], pubAll),
-		}
+		return nil, codes.New("no_publication").On(s.Name()).Transient().
+			Remedyf("no action is needed: the agent of %s adds the table, if it is running", s.Name()).
+			Errorf("cannot decode the changes to table %v yet, "+
+				"because Healer's own publication %q does not include the table", out[0], pubAll)
 	}
 	return ours.names(), nil
 }
@@ -74,10 +73,8 @@ func (e *Engine) Decoded(ctx context.Context, node string, read []string) (publi
 	lines, err := readPublished(ctx, s, []string{pubAll, pubInserts})
 	publications = lines.names()
 	if err == nil && (t.plugged() != nil || len(publications) == 0) {
-		err = &topology.Fault{
-			Class: topology.Permanent, Code: "log_unread", Node: node, Hint: "start the node's agent, which creates publication " + pubAll,
-			Err: errors.New("the node has no publication with which Healer can decode its WAL"),
-		}
+		err = codes.New("log_unread").On(node).Remedyf("start the node's agent, which creates publication %s", pubAll).
+			Errorf("the node has no publication with which Healer can decode its WAL")
 	}
 	return publications, lines.replicas(), err
 }

@@ -2,9 +2,9 @@ package engine
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -22,11 +22,10 @@ func (e *Engine) sameSets(ctx context.Context, source, target, lost string) erro
 	}
 	for _, set := range theirs.Publications {
 		if !slices.Contains(own.Publications, set) {
-			return &topology.Fault{
-				Class: topology.Permanent, Code: "sets_differ", Node: source,
-				Hint: "subscribe all nodes to the same replication sets; " + target + " needs a rebuild",
-				Err:  fmt.Errorf("this node cannot supply the changes of failed node %s that %s has missed, because this node does not subscribe to replication set %q", lost, target, set),
-			}
+			return codes.New("sets_differ").On(source).
+				Remedyf("subscribe all nodes to the same replication sets; %s needs a rebuild", target).
+				Errorf("this node cannot supply the changes of failed node %s that %s has missed, "+
+					"because this node does not subscribe to replication set %q", lost, target, set)
 		}
 	}
 	return nil
@@ -104,11 +103,8 @@ func (e *Engine) Conflicts(ctx context.Context, nodes ...string) (string, error)
 			return "", err
 		}
 		if by != "" && now != said {
-			return "", &topology.Fault{
-				Class: topology.Permanent, Code: "conflicts_differ", Node: node,
-				Hint: "set pglogical.conflict_resolution to the same value on all nodes: ALTER SYSTEM SET, pg_reload_conf()",
-				Err:  fmt.Errorf("the nodes resolve conflicts differently: the setting is %s on %s, but %s on %s", said, by, now, node),
-			}
+			return "", codes.New("conflicts_differ").On(node).Errorf("the nodes resolve conflicts differently: "+
+				"the setting is %s on %s, but %s on %s", said, by, now, node)
 		}
 		said, by = now, node
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/postgres/conninfo"
 	"healer/topology"
@@ -107,16 +108,16 @@ func (e *Engine) MayJoin(ctx context.Context, node string, l Link, tables []topo
 	if err := s.JSON(ctx, &r, roleSQL, l.Owner); err != nil {
 		return err
 	}
-	fault := &topology.Fault{Class: topology.Permanent, Code: "subscription_owner", Node: node}
 	if !r.Owner {
-		fault.Hint = "create it as on the other nodes: CREATE ROLE " + postgres.Ident(l.Owner) + " LOGIN ..."
-		fault.Err = fmt.Errorf("cannot create subscription %q: its intended owner, role %q, does not exist", l.Name, l.Owner)
-		return fault
+		return codes.New("subscription_owner").On(node).
+			Remedyf("create it as on the other nodes: CREATE ROLE %s LOGIN ...", postgres.Ident(l.Owner)).
+			Errorf("cannot create subscription %q: its intended owner, role %q, does not exist", l.Name, l.Owner)
 	}
 	if missing := r.missing(s.Database(), l); len(missing) > 0 {
-		fault.Hint = "as a superuser on " + node + ": " + strings.Join(missing, "; ")
-		fault.Err = fmt.Errorf("subscription %q must be owned by role %q, and Healer's role %q lacks the privileges to create it for that role", l.Name, l.Owner, r.Me)
-		return fault
+		return codes.New("subscription_owner").On(node).
+			Remedyf("as a superuser on %s: %s", node, strings.Join(missing, "; ")).
+			Errorf("subscription %q must be owned by role %q, "+
+				"and Healer's role %q lacks the privileges to create it for that role", l.Name, l.Owner, r.Me)
 	}
 	return e.applies(ctx, s, l.Name, l.Owner, slices.Contains(l.Options, "run_as_owner = true"), tables)
 }
@@ -182,10 +183,9 @@ func (e *Engine) applies(ctx context.Context, s *postgres.Server, subscription, 
 		fix = fmt.Sprintf("GRANT INSERT, UPDATE, DELETE, TRUNCATE ON %s.%s TO %s",
 			postgres.Ident(denied[0].Schema), postgres.Ident(denied[0].Name), postgres.Ident(owner))
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "apply_denied", Node: s.Name(), Hint: "on " + s.Name() + ": " + fix,
-		Err: fmt.Errorf("subscription %q belongs to role %q, which lacks the privileges to apply changes to table %s; this affects %d tables", subscription, owner, denied[0].TableName, len(denied)),
-	}
+	return codes.New("apply_denied").On(s.Name()).Remedyf("on %s: %s", s.Name(), fix).
+		Errorf("subscription %q belongs to role %q, which lacks the privileges to apply changes to table %s; "+
+			"this affects %d tables", subscription, owner, denied[0].TableName, len(denied))
 }
 
 // Applies returns an error if a subscription runs but cannot apply changes, because its owner lacks the privileges. Without

@@ -2,8 +2,8 @@ package engine
 
 import (
 	"context"
-	"fmt"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -181,16 +181,13 @@ func ignoreExists(err error) error {
 }
 
 func notOurs(node, name, verb string) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "not_ours", Node: node,
-		Err: fmt.Errorf("refusing to %s replication slot %q: it is not a slot that Healer manages, so use the tool that created it", verb, name),
-	}
+	return codes.New("not_ours").On(node).Errorf("refusing to %s replication slot %q: "+
+		"it is not a slot that Healer manages, so use the tool that created it", verb, name)
 }
 
 func slotLost(node, name string) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "slot_lost", Node: node,
-		Hint: "healer status shows which node needed that WAL, and how to rebuild it; to prevent this, raise max_slot_wal_keep_size or set it to -1",
-		Err:  fmt.Errorf("the WAL that replication slot %q needs has been removed", name),
-	}
+	return codes.New("slot_lost").On(node).
+		Remedy("healer status shows which node needed that WAL, and how to rebuild it; to prevent this, "+
+			"raise max_slot_wal_keep_size or set it to -1").
+		Errorf("the WAL that replication slot %q needs has been removed", name)
 }

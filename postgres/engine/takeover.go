@@ -2,9 +2,9 @@ package engine
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/postgres/mark"
@@ -53,10 +53,10 @@ func takeOverTx(ctx context.Context, tx postgres.Tx, s *postgres.Server, t nodeD
 	case !now.exists:
 		err = noSubscription(s, sub)
 	case len(now.fences) > 0:
-		err = &topology.Fault{
-			Class: topology.Conflict, Code: "fenced_otherwise", Node: s.Name(), Hint: "healer status shows what the rejoin waits for",
-			Err: fmt.Errorf("cannot repair subscription %q now: it stays disabled until its failed publisher, %s, has rejoined the cluster", now.name, sub.Provider),
-		}
+		err = codes.New("fenced_otherwise").On(s.Name()).Conflict().
+			Remedy("healer status shows what the rejoin waits for").
+			Errorf("cannot repair subscription %q now: it stays disabled until its failed publisher, %s, "+
+				"has rejoined the cluster", now.name, sub.Provider)
 	case marked && m.Via != as.Via:
 		err = takeoverChanged(s.Name(), sub)
 	case marked && now.enabled: // someone enabled it, so its slot has advanced past what Healer applied
@@ -164,11 +164,10 @@ func (e *Engine) Replayable(ctx context.Context, node string, sub topology.Subsc
 		return nil, err
 	}
 	if why != "" {
-		return nil, &topology.Fault{
-			Code: "apply_fails", Node: node,
-			Hint: "the server log names the conflicting row; delete it on " + node + " alone, as in docs/troubleshooting.md#changing-a-row-on-one-node, since a plain DELETE would reach all nodes",
-			Err:  fmt.Errorf("cannot resolve duplicates for subscription %q, because %s", sub.Name, why),
-		}
+		return nil, codes.New("apply_fails").On(node).
+			Remedyf("the server log names the conflicting row; delete it on %s alone, as in "+
+				"docs/troubleshooting.md#changing-a-row-on-one-node, since a plain DELETE would reach all nodes", node).
+			Errorf("cannot resolve duplicates for subscription %q, because %s", sub.Name, why)
 	}
 	return e.Tables(ctx, node, sub)
 }

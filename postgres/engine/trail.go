@@ -3,10 +3,10 @@ package engine
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
@@ -92,11 +92,10 @@ func slotsWithHistory(slots []topology.Slot, peers int) int {
 func historyCapacityFindings(b base, c catalog, n topology.NodeState, peers int) (out []topology.Finding) {
 	want := func(setting string, need int, otherwise string) {
 		if limit, err := strconv.Atoi(b.Settings[setting]); err == nil && limit < need {
-			out = append(out, topology.Finding{
-				Code:   topology.FindingHistoryRoom,
-				Detail: fmt.Sprintf("%s is %d, so %s, and repairs may be unable to tell which version of a row is right", setting, limit, otherwise),
-				Remedy: fmt.Sprintf("ALTER SYSTEM SET %s = '%d' (a restart is needed to change it)", setting, need),
-			})
+			out = append(out, codes.New(topology.FindingHistoryRoom).
+				Remedyf("ALTER SYSTEM SET %s = '%d' (a restart is needed to change it)", setting, need).
+				Findingf("%s is %d, so %s, and repairs may be unable to tell which version of a row is right",
+					setting, limit, otherwise))
 		}
 	}
 	want("max_replication_slots", c.SlotsLasting+slotsWithHistory(n.Slots, peers), "there is no room for the history slot that retains recent WAL")

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/postgres/mark"
-	"healer/topology"
 )
 
 // Mark is one of Healer's records (marks) or replication origins in a node's database, with the node that it concerns.
@@ -93,7 +93,8 @@ func (e *Engine) DropPublication(ctx context.Context, node, name string) error {
 		return err
 	}
 	if !slices.Contains([]string{pubAll, pubInserts}, name) {
-		return topology.Faultf(topology.Permanent, "not_ours", "%s: refusing to drop publication %q, because Healer did not create it", node, name)
+		return codes.New("not_ours").
+			Errorf("%s: refusing to drop publication %q, because Healer did not create it", node, name)
 	}
 	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
 		return postgres.DDL(ctx, tx, "DROP PUBLICATION IF EXISTS "+postgres.Ident(name))

@@ -1,11 +1,11 @@
 package native
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -235,26 +235,22 @@ func (Dialect) Findings(s engine.Subscription, known bool) []topology.Finding {
 	var out []topology.Finding
 	name := postgres.Ident(s.Name)
 	if !s.Owned {
-		out = append(out, topology.Finding{
-			Code: "subscription_owner", Blocking: true,
-			Detail: fmt.Sprintf("Healer's role is not a member of the role that owns subscription %q, so it cannot disable the subscription when a node fails", s.Name),
-			Remedy: "ALTER SUBSCRIPTION " + name + " OWNER TO ..., or GRANT the owning role to Healer's role",
-		})
+		out = append(out, codes.New("subscription_owner").Unready(true).
+			Remedyf("ALTER SUBSCRIPTION %s OWNER TO ..., or GRANT the owning role to Healer's role", name).
+			Findingf("Healer's role is not a member of the role that owns subscription %q, "+
+				"so it cannot disable the subscription when a node fails", s.Name))
 	}
 	if known && s.Forwards != "none" {
-		out = append(out, topology.Finding{
-			Code: "subscription_origin", Blocking: true,
-			Detail: fmt.Sprintf("subscription %q has origin = any: it also receives changes that its publisher applied from other nodes, so changes loop", s.Name),
-			Remedy: "ALTER SUBSCRIPTION " + name + " SET (origin = none)",
-		})
+		out = append(out, codes.New("subscription_origin").Unready(true).
+			Remedyf("ALTER SUBSCRIPTION %s SET (origin = none)", name).
+			Findingf("subscription %q has origin = any: "+
+				"it also receives changes that its publisher applied from other nodes, so changes loop", s.Name))
 	}
 	if known && s.Streams {
-		out = append(out, topology.Finding{
-			Code: "subscription_streams",
-			Detail: fmt.Sprintf("subscription %q streams large transactions before their commits: after ROLLBACK TO SAVEPOINT, "+
-				"PostgreSQL can apply the rows that were rolled back, or omit a new column", s.Name),
-			Remedy: "ALTER SUBSCRIPTION " + name + " SET (streaming = off)",
-		})
+		out = append(out, codes.New("subscription_streams").
+			Remedyf("ALTER SUBSCRIPTION %s SET (streaming = off)", name).
+			Findingf("subscription %q streams large transactions before their commits: after ROLLBACK TO SAVEPOINT, "+
+				"PostgreSQL can apply the rows that were rolled back, or omit a new column", s.Name))
 	}
 	return out
 }

@@ -3,6 +3,7 @@ package pglogical
 import (
 	"fmt"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -202,12 +203,12 @@ func (d Dialect) Create(l engine.Link) (string, error) {
 func (Dialect) Findings(s engine.Subscription, known bool) []topology.Finding {
 	var out []topology.Finding
 	if known && s.Forwards != "" {
-		out = append(out, topology.Finding{
-			Code: "subscription_origin", Blocking: true,
-			Detail: fmt.Sprintf("subscription %q has forward_origins {%s}: it also receives changes that its provider applied from other nodes, so changes loop", s.Name, s.Forwards),
-			Remedy: "UPDATE pglogical.subscription SET sub_forward_origins = NULL WHERE sub_name = " + postgres.Literal(s.Name) +
-				"; SELECT pglogical.alter_subscription_disable(" + postgres.Literal(s.Name) + "); SELECT pglogical.alter_subscription_enable(" + postgres.Literal(s.Name) + ")",
-		})
+		out = append(out, codes.New("subscription_origin").Unready(true).
+			Remedyf("UPDATE pglogical.subscription SET sub_forward_origins = NULL WHERE sub_name = %s; SELECT "+
+				"pglogical.alter_subscription_disable(%s); SELECT pglogical.alter_subscription_enable(%s)",
+				postgres.Literal(s.Name), postgres.Literal(s.Name), postgres.Literal(s.Name)).
+			Findingf("subscription %q has forward_origins {%s}: it also receives changes that its provider applied "+
+				"from other nodes, so changes loop", s.Name, s.Forwards))
 	}
 	return out
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"healer/detector"
+	"healer/internal/codes"
 	"healer/postgres/conninfo"
 	"healer/postgres/session"
 	"healer/topology"
@@ -56,10 +57,7 @@ func New(dsn string) (*Prober, error) {
 			return &Prober{from: from}, nil
 		}
 	}
-	return nil, &topology.Fault{
-		Class: topology.Permanent, Code: "dsn", Err: fmt.Errorf("the dsn cannot be used: %w", err),
-		Hint: "check the node's dsn: key=value pairs or a postgres:// URL",
-	}
+	return nil, codes.New("dsn").Errorf("the dsn cannot be used: %w", err)
 }
 
 // Connect implements detector.Prober.

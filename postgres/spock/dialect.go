@@ -3,6 +3,7 @@ package spock
 import (
 	"fmt"
 
+	"healer/internal/codes"
 	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -298,26 +299,24 @@ func (Dialect) Create(l engine.Link) (string, error) {
 func (Dialect) Findings(s engine.Subscription, known bool) []topology.Finding {
 	var out []topology.Finding
 	if !s.Owned {
-		out = append(out, topology.Finding{
-			Code: "subscription_owner", Blocking: true,
-			Detail: fmt.Sprintf("Healer's role may not call spock.sub_disable and sub_enable, so it cannot disable subscription %q when a node fails", s.Name),
-			Remedy: "GRANT USAGE ON SCHEMA spock TO Healer's role; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA spock TO it",
-		})
+		out = append(out, codes.New("subscription_owner").Unready(true).
+			Remedy("GRANT USAGE ON SCHEMA spock TO Healer's role; "+
+				"GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA spock TO it").
+			Findingf("Healer's role may not call spock.sub_disable and sub_enable, "+
+				"so it cannot disable subscription %q when a node fails", s.Name))
 	}
 	if known && s.Forwards != "" {
-		out = append(out, topology.Finding{
-			Code: "subscription_origin", Blocking: true,
-			Detail: fmt.Sprintf("subscription %q has forward_origins {%s}: it also receives changes that its provider applied from other nodes, so changes loop", s.Name, s.Forwards),
-			Remedy: "drop the subscription with spock.sub_drop and create it again with forward_origins := '{}'; or, with Spock 6: SELECT spock.sub_alter_options(" +
-				postgres.Literal(s.Name) + `, '{"forward_origins": []}')`,
-		})
+		out = append(out, codes.New("subscription_origin").Unready(true).
+			Remedyf("drop the subscription with spock.sub_drop and create it again with forward_origins := '{}'; or, "+
+				"with Spock 6: SELECT spock.sub_alter_options(%s, '{\"forward_origins\": []}')",
+				postgres.Literal(s.Name)).
+			Findingf("subscription %q has forward_origins {%s}: it also receives changes that its provider applied "+
+				"from other nodes, so changes loop", s.Name, s.Forwards))
 	}
 	if known && grouped(s.Slot) {
-		out = append(out, topology.Finding{
-			Code: "slot_group", Blocking: true,
-			Detail: fmt.Sprintf("slot %s of subscription %q is in a slot group, whose members share the transactions, so Healer cannot tell which ones were applied", s.Slot, s.Name),
-			Remedy: "use a single subscription to the provider, with a name that does not end in _ and a digit",
-		})
+		out = append(out, codes.New("slot_group").Unready(true).
+			Findingf("slot %s of subscription %q is in a slot group, whose members share the transactions, "+
+				"so Healer cannot tell which ones were applied", s.Slot, s.Name))
 	}
 	return out
 }

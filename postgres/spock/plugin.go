@@ -6,10 +6,10 @@ import (
 	"strconv"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/postgres/spock/wire"
-	"healer/topology"
 )
 
 // The methods of engine.Plugged.
@@ -72,12 +72,12 @@ func ambiguous(r reading, o id, other string) error {
 	case other == "":
 		other = "an ID of more than 16 bits"
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "origin_ambiguous", Node: r.Node,
-		Err: fmt.Errorf("cannot tell which node wrote a transaction, because the number %d in its commit record is ambiguous: Spock writes node IDs there, and PostgreSQL origin IDs; it stands for %s and for %s", o.ID, o.Name, other),
-		Hint: fmt.Sprintf("see which node has node_id %d in spock.node, and recreate it under another name, because that ID is a hash of the name; "+
-			"or, if no subscription uses the replication origin with roident %[1]d, drop that origin", o.ID),
-	}
+	return codes.New("origin_ambiguous").On(r.Node).
+		Remedyf("see which node has node_id %d in spock.node, and recreate it under another name, because that ID is "+
+			"a hash of the name; or, if no subscription uses the replication origin with roident %[1]d, "+
+			"drop that origin", o.ID).
+		Errorf("cannot tell which node wrote a transaction, because the number %d in its commit record is ambiguous: "+
+			"Spock writes node IDs there, and PostgreSQL origin IDs; it stands for %s and for %s", o.ID, o.Name, other)
 }
 
 // Format returns the format of the log with those sets.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/postgres/engine"
 	"healer/postgres/spock/wire"
 	"healer/topology"
@@ -58,7 +59,7 @@ func (Dialect) Surveyed(raw []byte) ([]topology.Finding, error) {
 	var out []topology.Finding
 	add := func(wrong, blocking bool, code, remedy, format string, args ...any) {
 		if wrong {
-			out = append(out, topology.Finding{Code: code, Blocking: blocking, Detail: fmt.Sprintf(format, args...), Remedy: remedy})
+			out = append(out, codes.New(code).Unready(blocking).Remedy(remedy).Findingf(format, args...))
 		}
 	}
 	add(a.Version < 50000 || a.Version >= 70000, true, "spock_version", "use a version of Healer that supports it",

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/api"
+	"healer/internal/codes"
 	"healer/internal/data/repair/repairs"
 	"healer/topology"
 )
@@ -84,9 +85,10 @@ func approveHere(ctx context.Context, client *http.Client, addr string, r api.St
 		err = repairs.ApproveAt(ctx, known.DataDir, r.Repair)
 	}
 	if err != nil {
-		return api.Controlled{}, &topology.Fault{
-			Code: notHere, Err: err, Hint: "run this command on the host of a running agent, as root or as the agent's user; to approve from any host, set `api.token_file` for all agents",
-		}
+		return api.Controlled{}, codes.New(notHere).
+			Remedy("run this command on the host of a running agent, as root or as the agent's user; " +
+				"to approve from any host, set `api.token_file` for all agents").
+			Wrap(err)
 	}
 	return api.Controlled{Agent: known.Agent, Entry: repairs.ApprovalOf(known.Held[i], time.Now()), DryRun: r.DryRun, Said: repairs.Approved}, nil
 }

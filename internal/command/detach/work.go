@@ -2,14 +2,13 @@ package detach
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/migration/journal"
 	"healer/internal/data/sequences"
 	"healer/postgres"
-	"healer/topology"
 )
 
 // work is the result of the command.
@@ -64,7 +63,7 @@ func (w *work) check(ctx context.Context, s *postgres.Server) error {
 	}
 	err := s.JSON(ctx, &state, stateSQL)
 	refuse := func(why, hint string) error {
-		return &topology.Fault{Code: "not_detached", Hint: hint, Err: errors.New("nothing was done: " + why)}
+		return codes.New("not_detached").Remedy(hint).Errorf("nothing was done: %s", why)
 	}
 	elsewhere := strings.Join(state.Elsewhere, ", ")
 	switch {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/data/server/owner"
 	"healer/internal/sql/db"
 	"healer/internal/text/remedy"
@@ -177,28 +178,30 @@ func (s server) engine() config.Engine {
 
 // fit refuses a server that cannot be used.
 func (s server) fit() error {
-	fault := func(code, hint, format string, args ...any) error {
-		return &topology.Fault{Code: code, Hint: hint, Err: fmt.Errorf(format, args...)}
-	}
 	switch {
 	case s.InRecovery:
-		return fault("in_recovery", "connect to its primary instead", "it is a standby")
+		return codes.New("in_recovery").Remedy("connect to its primary instead").Errorf("it is a standby")
 	case s.engine() != config.EngineNative && s.Version < minExtension:
-		return fault("version_unfit", fmt.Sprintf("healer needs PostgreSQL 15 or later on every node of %s", s.engine()), "it runs PostgreSQL %d.%d", s.Version/10000, s.Version%10000)
+		return codes.New("version_unfit").
+			Remedyf("healer needs PostgreSQL 15 or later on every node of %s", s.engine()).
+			Errorf("it runs PostgreSQL %d.%d", s.Version/10000, s.Version%10000)
 	case s.engine() != config.EngineNative && !s.Super:
 		sql := remedy.Local(string(s.engine()), "ALTER ROLE "+postgres.Ident(s.Role)+" SUPERUSER")
-		return fault("not_superuser", sql+", or name one that is",
-			"role %s is not a superuser, which is required to administer %s", s.Role, s.engine())
+		return codes.New("not_superuser").Remedyf("%s, or name one that is", sql).
+			Errorf("role %s is not a superuser, which is required to administer %s", s.Role, s.engine())
 	case s.engine() != config.EngineNative:
 		return nil
 	case s.Version < minVersion:
-		return fault("version_unfit", "healer needs PostgreSQL 16 or later on every node", "it runs PostgreSQL %d.%d", s.Version/10000, s.Version%10000)
+		return codes.New("version_unfit").Remedy("healer needs PostgreSQL 16 or later on every node").
+			Errorf("it runs PostgreSQL %d.%d", s.Version/10000, s.Version%10000)
 	case !s.Readable && s.Subscribes:
-		return fault("conninfo_unreadable",
-			fmt.Sprintf("as a superuser run in database %s of every node: GRANT SELECT (subconninfo) ON pg_catalog.pg_subscription TO %s;\n"+
-				"If a managed service refuses that, write the file yourself (docs/configuration.md#example): agents do without it, and healer doctor lists what else the role lacks",
-				postgres.Ident(s.Database), postgres.Ident(s.Role)),
-			"role %s may not read pg_subscription.subconninfo, which Healer needs to find the other nodes", s.Role)
+		return codes.New("conninfo_unreadable").
+			Remedyf("as a superuser run in database %s of every node: GRANT SELECT (subconninfo) ON "+
+				"pg_catalog.pg_subscription TO %s;\nIf a managed service refuses that, write the file yourself "+
+				"(docs/configuration.md#example): agents do without it, "+
+				"and healer doctor lists what else the role lacks", postgres.Ident(s.Database), postgres.Ident(s.Role)).
+			Errorf("role %s may not read pg_subscription.subconninfo, which Healer needs to find the other nodes",
+				s.Role)
 	}
 	return nil
 }

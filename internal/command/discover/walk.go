@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/postgres/conninfo"
 	"healer/topology"
@@ -167,10 +168,9 @@ func (w *walk) unreached(n *node, sub subscription, dsn conninfo.Params, err err
 	if errors.As(err, &f) && f.Hint != "" {
 		hint = f.Hint + "; if it is not a node of the mesh, use --ignore " + sub.Name
 	}
-	return &topology.Fault{
-		Code: "node_unreadable", Hint: hint,
-		Err: fmt.Errorf("cannot query the server at %s, the publisher of subscription %s on %s: %s", address(dsn), sub.Name, n.where(), plain(err)),
-	}
+	return codes.New("node_unreadable").Remedy(hint).
+		Errorf("cannot query the server at %s, the publisher of subscription %s on %s: %s",
+			address(dsn), sub.Name, n.where(), plain(err))
 }
 
 // mutual are the servers that read from start, directly or through others, and from which start
@@ -223,10 +223,7 @@ func (w *walk) single(n *node) bool {
 
 // alone is the error for a server that replicates, but not in a mesh.
 func (w *walk) alone(start *node) error {
-	f := &topology.Fault{
-		Code: "no_mesh", Hint: "point --dsn at a server of a cluster in which every node subscribes to every other with origin = none; or, to make this server the first node of a new cluster, exclude its existing subscriptions with --ignore",
-		Err: fmt.Errorf("%s does not replicate in both directions with any other server", start.where()),
-	}
+	f := codes.New("no_mesh").Errorf("%s does not replicate in both directions with any other server", start.where())
 	if start.engine() == config.EngineNative && len(start.Engines) > 0 {
 		f.Code, f.Hint = "engine_unfit", "this release supports PostgreSQL's built-in logical replication, pglogical and Spock"
 		f.Err = fmt.Errorf("%s has no built-in subscriptions, and uses the unsupported extension %s", start.where(), strings.Join(start.Engines, ", "))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"healer/internal/codes"
 	"healer/internal/subtables"
 	"healer/internal/workflow"
 	"healer/internal/workflow/member"
@@ -91,9 +92,9 @@ func (m *observed) assumeReady() (unready error) {
 	for i, n := range m.seen.Nodes {
 		for _, f := range n.Findings {
 			if f.Blocking {
-				unready = member.Obstacles(unready, &topology.Fault{
-					Code: string(planner.NodeNotReady), Hint: "on " + n.Name + ": " + f.Remedy, Err: fmt.Errorf("%s cannot take part in replication: %s (%s)", n.Name, f.Detail, f.Code),
-				})
+				unready = member.Obstacles(unready, codes.New(string(planner.NodeNotReady)).
+					Remedyf("on %s: %s", n.Name, f.Remedy).
+					Errorf("%s cannot take part in replication: %s (%s)", n.Name, f.Detail, f.Code))
 			}
 		}
 		m.seen.Nodes[i].Findings = slices.DeleteFunc(n.Findings, func(f topology.Finding) bool { return f.Blocking })

@@ -2,7 +2,6 @@ package nodes
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -10,6 +9,7 @@ import (
 
 	"healer/api"
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/command/reach"
 	"healer/internal/workflow"
 	"healer/internal/workflow/member"
@@ -86,10 +86,8 @@ func (m *observed) known(node string) error {
 	if _, ok := m.Config.Node(node); ok {
 		return nil
 	}
-	return &topology.Fault{
-		Code: "node_unknown", Hint: "the configured nodes are " + strings.Join(m.Config.Names(), ", "),
-		Err: fmt.Errorf("node %q is not in the configuration file of cluster %s", node, m.Config.Cluster),
-	}
+	return codes.New("node_unknown").Remedyf("the configured nodes are %s", strings.Join(m.Config.Names(), ", ")).
+		Errorf("node %q is not in the configuration file of cluster %s", node, m.Config.Cluster)
 }
 
 // trigger is that of a command's plan, with what the agents say of the node.

@@ -1,16 +1,15 @@
 package nodes
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/command/cli"
 	"healer/planner"
-	"healer/topology"
 )
 
 func rebuildCommand(check config.DSNCheck) *cobra.Command {
@@ -46,17 +45,14 @@ those tables, each within the node's own series of numbers. Other sequences are 
 func (m *observed) checkNamed(o *fillOptions) error {
 	others := slices.DeleteFunc(m.Config.Names(), func(n string) bool { return n == o.node })
 	if from := o.asked.From; from != "" && !slices.Contains(others, from) {
-		return &topology.Fault{
-			Code: string(planner.NodeUnknown), Hint: "name one of " + strings.Join(others, ", "),
-			Err: fmt.Errorf("--from %s: not one of the other nodes of the cluster", from),
-		}
+		return codes.New(string(planner.NodeUnknown)).Remedyf("name one of %s", strings.Join(others, ", ")).
+			Errorf("--from %s: not one of the other nodes of the cluster", from)
 	}
 	for _, name := range o.asked.Slots {
 		if node, slot, _ := strings.Cut(name, "/"); slot == "" || !slices.Contains(others, node) {
-			return &topology.Fault{
-				Code: string(planner.SlotUnknown), Hint: "name it as NODE/SLOT, where NODE is one of " + strings.Join(others, ", "),
-				Err: fmt.Errorf("--slot %s: not a slot on one of the other nodes of the cluster", name),
-			}
+			return codes.New(string(planner.SlotUnknown)).
+				Remedyf("name it as NODE/SLOT, where NODE is one of %s", strings.Join(others, ", ")).
+				Errorf("--slot %s: not a slot on one of the other nodes of the cluster", name)
 		}
 	}
 	return nil

@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
 	"healer/internal/data/sequences"
 	"healer/postgres"
-	"healer/topology"
 )
 
 // pollEvery is short, because applications may write as soon as the server lets them.
@@ -127,10 +127,8 @@ func (o options) writable(ctx context.Context, s *postgres.Server) error {
 			why = err.Error()
 		}
 		if postgres.Pause(ctx, pollEvery) != nil {
-			return &topology.Fault{
-				Code: "not_promoted", Node: s.Name(), Hint: "promote it, check that its dsn leads to the new primary, or raise --wait",
-				Err: fmt.Errorf("the server still does not accept writes after %s: %s", o.wait, why),
-			}
+			return codes.New("not_promoted").On(s.Name()).
+				Errorf("the server still does not accept writes after %s: %s", o.wait, why)
 		}
 	}
 }

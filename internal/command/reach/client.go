@@ -2,15 +2,14 @@ package reach
 
 import (
 	"cmp"
-	"fmt"
 	"net/http"
 	"strings"
 
 	"healer/api"
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/file/textfile"
 	"healer/internal/file/tlsfile"
-	"healer/topology"
 )
 
 // Files are a command's files for TLS, and the one with its token. They replace those of the cluster
@@ -34,10 +33,7 @@ func (f Files) Client(secure bool) (*http.Client, error) {
 	if files := (tlsfile.Files{Cert: f.Cert, Key: f.Key, CA: f.CA}); secure || files != (tlsfile.Files{}) {
 		src, err := tlsfile.Open(files)
 		if err != nil {
-			return nil, &topology.Fault{
-				Class: topology.Permanent, Code: "api_tls", Err: fmt.Errorf("cannot load the TLS files for connecting to the agents: %w", err),
-				Hint: "name files that this user can read: api.tls in the configuration file, or --ca-file, --cert-file and --key-file",
-			}
+			return nil, codes.New("api_tls").Errorf("cannot load the TLS files for connecting to the agents: %w", err)
 		}
 		client = api.NewClient(src.Client())
 	}
@@ -55,10 +51,10 @@ func Token(path string) (string, error) {
 	}
 	text, err := textfile.Read(path)
 	if err != nil {
-		return "", &topology.Fault{
-			Class: topology.Permanent, Code: "api_token", Err: err,
-			Hint: "name a readable copy of the agents' token with --token-file, or run the command as a user who may read this one",
-		}
+		return "", codes.New("api_token").
+			Remedy("name a readable copy of the agents' token with --token-file, " +
+				"or run the command as a user who may read this one").
+			Wrap(err)
 	}
 	return strings.TrimSpace(string(text)), nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/command/sidebyside"
 	"healer/internal/data/unique/duplicate"
 	"healer/internal/workflow"
@@ -166,5 +167,7 @@ func unanswered(all []foreseen) error {
 	if at := slices.IndexFunc(open, func(f foreseen) bool { return f.Outcome == outcomeAsk }); at >= 0 {
 		hint = duplicate.KeepBoth + duplicate.OrChoose(open[at].Nodes[0]) + ", with --table for one table"
 	}
-	return &topology.Fault{Code: "duplicate_undecided", Hint: hint, Err: fmt.Errorf("%d unique violations between rows that different nodes wrote are still unresolved; healer link heal --dry-run lists the rows", len(open))}
+	return codes.New("duplicate_undecided").Remedy(hint).
+		Errorf("%d unique violations between rows that different nodes wrote are still unresolved; "+
+			"healer link heal --dry-run lists the rows", len(open))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
 	"healer/internal/command/sidebyside"
@@ -240,10 +241,8 @@ func (l *linksHealed) verdict(ctx context.Context) error {
 		errs = append(errs, d.verdict(ctx))
 	}
 	for _, f := range l.Left {
-		errs = append(errs, &topology.Fault{
-			Code: string(f.Cause.Kind), Hint: f.Cause.Remedy,
-			Err: fmt.Errorf("replication from %s to %s is still stopped: %s", f.Provider, f.Subscriber, f.Cause.Detail),
-		})
+		errs = append(errs, codes.New(string(f.Cause.Kind)).Remedy(f.Cause.Remedy).
+			Errorf("replication from %s to %s is still stopped: %s", f.Provider, f.Subscriber, f.Cause.Detail))
 	}
 	return errors.Join(errs...)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/command/cli"
 	"healer/internal/workflow"
 	"healer/planner"
@@ -63,7 +64,7 @@ nothing to do and 2 when there is something.`),
 			}
 			switch {
 			case refusal != nil:
-				return &topology.Fault{Code: string(refusal.Reason), Hint: refusal.Remedy, Err: refusal}
+				return codes.New(string(refusal.Reason)).Remedy(refusal.Remedy).Wrap(refusal)
 			case *detailed && !p.Empty():
 				return &cli.Exit{Code: exitSomething}
 			}

@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"healer/control"
 	"healer/events"
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/command/cli"
 	"healer/internal/command/meter"
 	"healer/internal/command/reach"
@@ -276,23 +276,19 @@ func sayBlocked(say io.Writer) func(*planner.Refusal) {
 func (d *ran) verdict(ctx context.Context) error {
 	switch {
 	case d.Refusal != nil:
-		return &topology.Fault{Code: string(d.Refusal.Reason), Hint: d.Refusal.Remedy, Err: d.Refusal}
+		return codes.New(string(d.Refusal.Reason)).Remedy(d.Refusal.Remedy).Wrap(d.Refusal)
 	case d.Outcome == nil || d.Outcome.State == executor.Incomplete:
 		return d.omitted()
 	case d.Outcome.State == executor.Verified || d.Outcome.State == executor.Healed || d.Outcome.State == executor.Nothing:
 		return nil
 	case ctx.Err() != nil:
-		return &topology.Fault{
-			Code: "interrupted", Err: errors.New("interrupted: the transactions replayed so far are kept, and the next run continues from there"),
-			Hint: "run the command again, or let an agent finish",
-		}
+		return codes.New("interrupted").
+			Errorf("interrupted: the transactions replayed so far are kept, and the next run continues from there")
 	case d.Outcome.State == executor.Yielded:
-		return &topology.Fault{
-			Class: topology.Conflict, Code: "yielded", Err: fmt.Errorf("this run has stopped, and left the work to a later or concurrent one: %w", d.err),
-			Hint: "run the command again in a moment; healer recovery run does that by itself with --wait",
-		}
+		return codes.New("yielded").Conflict().
+			Errorf("this run has stopped, and left the work to a later or concurrent one: %w", d.err)
 	case d.again:
-		return &topology.Fault{Code: "failed", Err: d.err, Hint: "run it again: a new plan may succeed; healer recovery run does so with --wait"}
+		return codes.New("failed").Wrap(d.err)
 	}
 	return d.err
 }

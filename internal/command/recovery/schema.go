@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/command/cli"
 	"healer/internal/data/migration/agreed"
 	"healer/internal/workflow/linkheal"
@@ -97,7 +98,7 @@ func (m *cluster) syncSchemas(cmd *cobra.Command, f *flags, o schemaOrder) error
 		}
 	}
 	if all.Left != nil {
-		errs = append(errs, &topology.Fault{Code: schemachange.CodeManual, Hint: all.Left.Remedy, Err: errors.New(all.Left.Why)})
+		errs = append(errs, codes.New(schemachange.CodeManual).Remedy(all.Left.Remedy).Errorf("%s", all.Left.Why))
 	}
 	return errors.Join(append(errs, cli.Show(cmd.OutOrStdout(), f.output, all, all.table))...)
 }
@@ -146,13 +147,15 @@ func (m *cluster) readSchemas(ctx context.Context, o schemaOrder, w planner.Worl
 	if o.from == "" {
 		memory, err = agreed.Open(agreed.File(o.dataDir))
 		if err != nil || memory.Empty() {
-			return nil, q, &topology.Fault{
-				Code: "schema_unknown", Err: errors.Join(fmt.Errorf("cannot tell which node changed its schema: directory %s has no record of the last schema that the nodes had in common", o.dataDir), err),
-				Hint: "point --data-dir at an agent's data directory; or name the node that has the changes: healer schema sync --from NODE --dry-run",
-			}
+			return nil, q, codes.New("schema_unknown").
+				Wrap(errors.Join(fmt.Errorf("cannot tell which node changed its schema: "+
+					"directory %s has no record of the last schema that the nodes had in common", o.dataDir), err))
 		}
 	} else if !slices.Contains(sound, o.from) {
-		return nil, q, &topology.Fault{Code: string(planner.NodeNotReady), Node: o.from, Hint: "healer status shows why; wait until the node is healthy, or name another node with --from", Err: errors.New("cannot copy schema changes from this node, because it is not a fully replicating member of the cluster at the moment")}
+		return nil, q, codes.New(string(planner.NodeNotReady)).On(o.from).
+			Remedy("healer status shows why; wait until the node is healthy, or name another node with --from").
+			Errorf("cannot copy schema changes from this node, " +
+				"because it is not a fully replicating member of the cluster at the moment")
 	}
 	for _, node := range followers {
 		now, err := schemachange.Read(ctx, m.Servers[node], m.Config.Schema.Local, nil)

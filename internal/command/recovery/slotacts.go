@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/command/cli"
 	"healer/topology"
 )
@@ -130,10 +131,8 @@ func (m *cluster) find(ctx context.Context, d done, when time.Time) (done, error
 	case err != nil:
 		return d, err
 	case !ok:
-		return d, &topology.Fault{
-			Code: "no_such_commit", Node: d.Node, Hint: "name an earlier time",
-			Err: fmt.Errorf("the WAL retained by slot %s has no transaction with a commit timestamp of %s or later", d.Slot, when.Format(time.RFC3339)),
-		}
+		return d, codes.New("no_such_commit").On(d.Node).Errorf("the WAL retained by slot %s has no transaction with "+
+			"a commit timestamp of %s or later", d.Slot, when.Format(time.RFC3339))
 	}
 	d.To = c.Begin
 	d.Note = fmt.Sprintf("the first transaction of %s or later commits at %s, at %s", when.Format(time.RFC3339Nano), c.Begin, c.At.UTC().Format(time.RFC3339Nano))
@@ -149,15 +148,12 @@ func ours(node string, s topology.Slot, again, verb string) error {
 		if again == s.Name {
 			return nil
 		}
-		return &topology.Fault{
-			Code: "not_confirmed", Node: node, Hint: "--yes " + s.Name,
-			Err: fmt.Errorf("slot %s retains WAL that %s may need in a recovery: to %s it anyway, add --yes %[1]s", s.Name, s.To, verb),
-		}
+		return codes.New("not_confirmed").On(node).Remedyf("--yes %s", s.Name).
+			Errorf("slot %s retains WAL that %s may need in a recovery: to %s it anyway, add --yes %[1]s",
+				s.Name, s.To, verb)
 	default:
-		return &topology.Fault{
-			Code: "not_ours", Node: node, Hint: "use the tool that created it",
-			Err: fmt.Errorf("slot %s was not created by Healer, so Healer will not %s it", s.Name, verb),
-		}
+		return codes.New("not_ours").On(node).Remedy("use the tool that created it").
+			Errorf("slot %s was not created by Healer, so Healer will not %s it", s.Name, verb)
 	}
 }
 

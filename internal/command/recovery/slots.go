@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/command/cli"
 	"healer/topology"
 )
@@ -82,10 +83,9 @@ positions are LSNs in the WAL of the node that has the slot.`),
 				return err
 			}
 			for _, name := range slices.Sorted(maps.Keys(l.Silent)) {
-				return &topology.Fault{
-					Class: topology.Transient, Code: "node_unreachable", Node: name,
-					Hint: "check that the server is running and accepts the dsn in the configuration file", Err: fmt.Errorf("cannot read the replication slots: %s", l.Silent[name]),
-				}
+				return codes.New("node_unreachable").On(name).Transient().
+					Remedy("check that the server is running and accepts the dsn in the configuration file").
+					Errorf("cannot read the replication slots: %s", l.Silent[name])
 			}
 			return nil
 		})
@@ -136,17 +136,15 @@ func (d done) table(w io.Writer) {
 func slotOf(obs topology.Observation, node, name string) (topology.Slot, error) {
 	n, _ := obs.Node(node)
 	if !n.Reachable {
-		return topology.Slot{}, &topology.Fault{
-			Class: topology.Transient, Code: "node_unreachable", Node: node,
-			Hint: "check that the server is running and accepts the dsn in the configuration file", Err: fmt.Errorf("%s", n.Problem),
-		}
+		return topology.Slot{}, codes.New("node_unreachable").On(node).Transient().
+			Remedy("check that the server is running and accepts the dsn in the configuration file").
+			Errorf("%s", n.Problem)
 	}
 	i := slices.IndexFunc(n.Slots, func(s topology.Slot) bool { return s.Name == name })
 	if i < 0 {
-		return topology.Slot{}, &topology.Fault{
-			Code: "slot_missing", Node: node, Hint: "healer slots list --all shows the existing slots",
-			Err: fmt.Errorf("there is no logical slot %q in database %s", name, n.Database),
-		}
+		return topology.Slot{}, codes.New("slot_missing").On(node).
+			Remedy("healer slots list --all shows the existing slots").
+			Errorf("there is no logical slot %q in database %s", name, n.Database)
 	}
 	return n.Slots[i], nil
 }

@@ -3,7 +3,6 @@ package recovery
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/command/cli"
 	"healer/topology"
 )
@@ -62,10 +62,8 @@ positions may still advance.`),
 			obs := m.observe(cmd.Context())
 			w := watermarksOf(obs, *failed)
 			if len(w.Nodes) == 0 {
-				return &topology.Fault{
-					Class: topology.Transient, Code: "no_survivors", Hint: "check that the other servers are running and accept the DSNs in the configuration file",
-					Err: errors.New("found no subscription to " + *failed + " on the nodes that can be reached"),
-				}
+				return codes.New("no_survivors").Transient().
+					Errorf("found no subscription to %s on the nodes that can be reached", *failed)
 			}
 			m.addCommitTimes(cmd.Context(), w, obs)
 			return cli.Show(cmd.OutOrStdout(), f.output, w, w.table)

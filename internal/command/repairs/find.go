@@ -13,6 +13,7 @@ import (
 
 	"healer/api"
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
 	"healer/internal/data/repair/repairs"
@@ -94,10 +95,10 @@ func (f *flags) find(ctx context.Context, c *config.Config, id string) (*saved.F
 			said = append(said, agent.Problem)
 		}
 	}
-	return nil, &topology.Fault{
-		Code: "repair_unknown", Err: errors.New(strings.Join(said, "; ")),
-		Hint: "see healer repairs list; if a command made the repair, run this as the same user on the same host; if its agent is stopped, use --data-dir",
-	}
+	return nil, codes.New("repair_unknown").
+		Remedy("see healer repairs list; if a command made the repair, run this as the same user on the same host; "+
+			"if its agent is stopped, use --data-dir").
+		Errorf("%s", strings.Join(said, "; "))
 }
 
 func openAgents(dir, id string, agent api.Repairs) (*saved.File, error) {
@@ -105,10 +106,8 @@ func openAgents(dir, id string, agent api.Repairs) (*saved.File, error) {
 	if !outOfReach(err) {
 		return file, err
 	}
-	return nil, &topology.Fault{
-		Code: "repair_elsewhere", Hint: "run the command there, as root or as the agent's user",
-		Err: fmt.Errorf("cannot read the saved rows from here: the agent of %s saved the rows of repair %s on host %s, in directory %s", agent.Agent, id, agent.Repairs[0].Host, dir),
-	}
+	return nil, codes.New("repair_elsewhere").Errorf("cannot read the saved rows from here: the agent of %s saved the "+
+		"rows of repair %s on host %s, in directory %s", agent.Agent, id, agent.Repairs[0].Host, dir)
 }
 
 func outOfReach(err error) bool {

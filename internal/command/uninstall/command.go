@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
 	"healer/internal/data/migration/journal"
-	"healer/topology"
 )
 
 const (
@@ -126,16 +126,13 @@ func (f flags) refused(w *work, no error) error {
 	case f.force:
 		return no
 	case len(w.Running) > 0:
-		return &topology.Fault{
-			Class: topology.Permanent, Code: "agents_run", Hint: "stop them: systemctl disable --now healer-agent; or --force",
-			Err: fmt.Errorf("nothing was done: agents are still running: %s", strings.Join(w.Running, ", ")),
-		}
+		return codes.New("agents_run").
+			Errorf("nothing was done: agents are still running: %s", strings.Join(w.Running, ", "))
 	case len(w.Unread) > 0 && no == nil:
-		return &topology.Fault{
-			Class: topology.Permanent, Code: "node_unreachable", Node: w.Unread[0],
-			Hint: "start their servers; or use --force to uninstall from the other nodes now, and repeat the command when these are back",
-			Err:  fmt.Errorf("nothing was done: these nodes do not answer: %s", strings.Join(w.Unread, ", ")),
-		}
+		return codes.New("node_unreachable").On(w.Unread[0]).
+			Remedy("start their servers; or use --force to uninstall from the other nodes now, "+
+				"and repeat the command when these are back").
+			Errorf("nothing was done: these nodes do not answer: %s", strings.Join(w.Unread, ", "))
 	default:
 		return no
 	}

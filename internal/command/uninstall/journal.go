@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/data/migration/journal"
 	"healer/internal/mesh"
 	"healer/internal/sql/schema"
@@ -50,8 +51,7 @@ func (m *observed) drainJournal(ctx context.Context) error {
 		err = m.Engine.Barrier(ctx, mesh.New(m.Engine, m.Servers).Group(now).Links)
 	}
 	if err != nil {
-		return refuse("links_behind", "", "let running migrations end and all links catch up, and run the command again",
-			"some schema changes may not have been replicated yet: %w", err)
+		return codes.New("links_behind").Errorf("some schema changes may not have been replicated yet: %w", err)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/command/reach"
 	"healer/internal/rules/term"
 	"healer/internal/workflow"
@@ -118,26 +119,22 @@ func refusals(no []obstacle) error {
 			forced = "; or use --force, which removes everything else and lists what to do by hand"
 		}
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: first.Code, Node: first.Node, Hint: strings.Join(hints, "; ") + forced,
-		Err: fmt.Errorf("nothing was done: %s", strings.Join(why, "; ")),
-	}
-}
-
-func refuse(code, node, hint, format string, args ...any) *topology.Fault {
-	return &topology.Fault{Class: topology.Permanent, Code: code, Node: node, Hint: hint, Err: fmt.Errorf(format, args...)}
+	return codes.New(first.Code).On(first.Node).Remedy(strings.Join(hints, "; ")+forced).
+		Errorf("nothing was done: %s", strings.Join(why, "; "))
 }
 
 // busy refuses while a recovery uses a node.
 func (m *observed) busy(n topology.NodeState) (no []obstacle) {
 	for _, origin := range n.Applying {
-		no = append(no, obstacle{Fault: refuse("recovery_running", n.Name, "wait until it has finished: healer status",
-			"%s: a recovery of %s is under way", n.Name, origin)})
+		no = append(no, obstacle{Fault: codes.New("recovery_running").On(n.Name).
+			Remedy("wait until it has finished: healer status").
+			Errorf("%s: a recovery of %s is under way", n.Name, origin)})
 	}
 	for _, sub := range n.Subscriptions {
 		if sub.TakenOver() && !term.Holds(sub) {
-			no = append(no, obstacle{Fault: refuse("recovery_running", n.Name, "finish that first: healer link heal --dry-run",
-				"%s: subscription %s is disabled while Healer is fixing it", n.Name, sub.Name)})
+			no = append(no, obstacle{Fault: codes.New("recovery_running").On(n.Name).
+				Remedy("finish that first: healer link heal --dry-run").
+				Errorf("%s: subscription %s is disabled while Healer is fixing it", n.Name, sub.Name)})
 		}
 	}
 	return no
@@ -230,13 +227,16 @@ func (m *observed) open() (no []obstacle) {
 		for _, g := range n.Gaps {
 			why := fmt.Sprintf("the replayed transactions of %s have not been verified", g.Origin)
 			no = append(no, obstacle{
-				Fault: refuse("recovery_unfinished", n.Name, "start the agents and let the recovery end: healer status", "%s: %s", n.Name, why),
-				left:  []thing{{Node: n.Name, Kind: kindRows, Name: "of " + g.Origin, Why: why, ByHand: compare}},
+				Fault: codes.New("recovery_unfinished").On(n.Name).
+					Remedy("start the agents and let the recovery end: healer status").
+					Errorf("%s: %s", n.Name, why),
+				left: []thing{{Node: n.Name, Kind: kindRows, Name: "of " + g.Origin, Why: why, ByHand: compare}},
 			}.unless(m.fencedOff(g.Origin)))
 		}
 		for _, b := range n.Bars {
 			no = append(no, obstacle{
-				Fault: refuse(b.Reason, b.Node, "readmit, rebuild or drop "+b.Node+" with healer node", "%s keeps %s barred: %s", n.Name, b.Node, b.Reason),
+				Fault: codes.New(b.Reason).On(b.Node).Remedyf("readmit, rebuild or drop %s with healer node", b.Node).
+					Errorf("%s keeps %s barred: %s", n.Name, b.Node, b.Reason),
 				left: []thing{{
 					Node: n.Name, Kind: kindRows, Name: "of " + b.Node, ByHand: "empty " + b.Node + " and copy another node's data to it before any node replicates from it again",
 					Why: "it was not allowed to rejoin (" + b.Reason + "): it is not the server that the other nodes were replicating from, or it has lost transactions that they received from it",
@@ -250,25 +250,29 @@ func (m *observed) open() (no []obstacle) {
 // takesBack returns why a node must not be read from again; nil if it may.
 func (m *observed) takesBack(ctx context.Context, node string) *topology.Fault {
 	if _, known := m.Config.Node(node); !known {
-		return refuse("node_unknown", node, "add "+node+" to the configuration file again, or drop it: healer node drop "+node+" --dry-run",
-			"replication from %s is disabled (fenced), and that node is not in the configuration file", node)
+		return codes.New("node_unknown").On(node).
+			Remedyf("add %s to the configuration file again, or drop it: healer node drop %s --dry-run", node, node).
+			Errorf("replication from %s is disabled (fenced), and that node is not in the configuration file", node)
 	}
 	if f, _ := m.seen.Node(node); !f.Reachable {
-		return refuse("node_unreachable", node, "start it and let the agents rejoin it, or drop it: healer node drop "+node+" --dry-run",
-			"the others are fenced off from %s, which does not answer (%s)", node, f.Problem)
+		return codes.New("node_unreachable").On(node).
+			Remedyf("start it and let the agents rejoin it, or drop it: healer node drop %s --dry-run", node).
+			Errorf("the others are fenced off from %s, which does not answer (%s)", node, f.Problem)
 	}
 	t := planner.Trigger{Kind: planner.Rejoin, Node: node, Incarnation: "uninstall"}
 	p, refusal, err := workflow.Plan(ctx, m.Engine, t, m.seen, member.Allowed(m.Config))
 	switch {
 	case err != nil:
-		return refuse("not_readable", node, "remove the cause, and try again", "cannot determine whether %s can rejoin: %w", node, err)
+		return codes.New("not_readable").On(node).Errorf("cannot determine whether %s can rejoin: %w", node, err)
 	case refusal != nil:
-		return refuse(string(refusal.Reason), node, refusal.Remedy, "the others are fenced off from %s: %s", node, refusal.Why)
+		return codes.New(string(refusal.Reason)).On(node).Remedy(refusal.Remedy).
+			Errorf("the others are fenced off from %s: %s", node, refusal.Why)
 	}
 	for _, s := range p.Steps {
 		if !slices.Contains([]planner.StepKind{planner.StepCheck, planner.StepUnfence, planner.StepDrain, planner.StepRelease}, s.Kind) {
-			return refuse("recovery_unfinished", node, "start the agents and let them rejoin it: healer status",
-				"%s cannot rejoin just by enabling its subscriptions; this step is needed too: %s", node, s.Then)
+			return codes.New("recovery_unfinished").On(node).
+				Remedy("start the agents and let them rejoin it: healer status").
+				Errorf("%s cannot rejoin just by enabling its subscriptions; this step is needed too: %s", node, s.Then)
 		}
 	}
 	return nil
@@ -283,7 +287,7 @@ func (m *observed) pendingComparisons() (no []obstacle) {
 			}
 			why := fmt.Sprintf("rows of %s are still to be compared with %s", o.Origin, o.Node)
 			no = append(no, obstacle{
-				Fault: refuse("comparison_owed", n.Name, "start the agents and let them compare, or `healer verify --repair --dry-run`", "%s: %s", n.Name, why),
+				Fault: codes.New("comparison_owed").On(n.Name).Errorf("%s: %s", n.Name, why),
 				left:  []thing{{Node: n.Name, Kind: kindRows, Name: "of " + o.Origin, Why: why, ByHand: compare}},
 			})
 		}
@@ -301,8 +305,9 @@ func (m *observed) subscribed() (no []obstacle) {
 				}
 				why := fmt.Sprintf("subscription %s on %s uses it", s.Name, n.Name)
 				no = append(no, obstacle{
-					Fault: refuse("publication_in_use", n.Name, "on "+n.Name+": ALTER SUBSCRIPTION ... SET PUBLICATION, to one of your own",
-						"Healer's own publication %s: %s", p, why),
+					Fault: codes.New("publication_in_use").On(n.Name).
+						Remedyf("on %s: ALTER SUBSCRIPTION ... SET PUBLICATION, to one of your own", n.Name).
+						Errorf("Healer's own publication %s: %s", p, why),
 					left: []thing{{
 						Node: s.Provider, Kind: kindPublication, Name: p, Why: why,
 						ByHand: fmt.Sprintf("on %s: ALTER SUBSCRIPTION %s SET PUBLICATION one_of_your_own; then on %s: DROP PUBLICATION %s", n.Name, postgres.Ident(s.Name), s.Provider, p),

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/mesh"
@@ -19,11 +20,10 @@ func (m *comparison) fencedOff(origin string) error {
 	for _, n := range m.group.Nodes {
 		sub, ok := n.From(origin)
 		if _, fenced := n.FenceOf(origin); !ok || !fenced || sub.Enabled || sub.Worker != topology.WorkerNone {
-			return &topology.Fault{
-				Class: topology.Transient, Code: "not_fenced", Node: n.Name,
-				Hint: "start the agent of any surviving node: it disables the subscriptions to a failed node",
-				Err:  fmt.Errorf("cannot repair the rows of failed node %s yet: this node's subscription to it is still enabled, so more changes may arrive", origin),
-			}
+			return codes.New("not_fenced").On(n.Name).Transient().
+				Remedy("start the agent of any surviving node: it disables the subscriptions to a failed node").
+				Errorf("cannot repair the rows of failed node %s yet: "+
+					"this node's subscription to it is still enabled, so more changes may arrive", origin)
 		}
 	}
 	return nil
@@ -66,7 +66,7 @@ func (m *comparison) carryRows(ctx context.Context, origin string, tables []rows
 
 // refuseRows returns the refusal as an error. A dry run lists the rows nevertheless.
 func (m *comparison) refuseRows(ctx context.Context, p planner.Plan, r *planner.Refusal, tables []rowsync.Spec, o rowsync.Options) (*rowsync.Report, error) {
-	refused := &topology.Fault{Code: string(r.Reason), Node: r.Node, Hint: r.Remedy, Err: errors.New(r.Why)}
+	refused := codes.New(string(r.Reason)).On(r.Node).Remedy(r.Remedy).Errorf("%s", r.Why)
 	if o.Repair {
 		return nil, refused
 	}

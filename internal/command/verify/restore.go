@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/command/reach"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
@@ -57,7 +58,8 @@ func (r *Restorer) prepare(ctx context.Context) (err error) {
 		}
 	}
 	if len(r.Nodes) < 2 {
-		return &topology.Fault{Code: "node_fenced", Hint: "wait until another node has rejoined: healer status", Err: errors.New("cannot restore rows while fewer than two nodes are replicating")}
+		return codes.New("node_fenced").Remedy("wait until another node has rejoined: healer status").
+			Errorf("cannot restore rows while fewer than two nodes are replicating")
 	}
 	m.repair = m.Repairs.Begin(repairs.Purpose{Work: permit.Undo, Among: r.Nodes})
 	if err := m.observe(ctx, r.Nodes); err != nil {

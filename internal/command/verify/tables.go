@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync"
 	"healer/topology"
 )
@@ -112,10 +113,8 @@ func pick(all []rowsync.Spec, patterns []pattern, exists func(topology.TableName
 		if found {
 			continue
 		}
-		fault := &topology.Fault{
-			Class: topology.Permanent, Code: "unknown_table", Err: fmt.Errorf("no table %s is replicated between the nodes", p.text),
-			Hint: "without --tables, all replicated tables are compared",
-		}
+		fault := codes.New("unknown_table").Remedy("without --tables, all replicated tables are compared").
+			Errorf("no table %s is replicated between the nodes", p.text)
 		if !p.exact {
 			return nil, fault
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -16,7 +17,8 @@ import (
 func (m Mesh) Findings(differences map[string][]Change) (found []topology.Finding) {
 	remedy := "make the change on that node as a superuser, after SET default_transaction_read_only = off"
 	if detail := describe(differences, true); detail != "" {
-		found = append(found, topology.Finding{Code: "local_roles_differ", Detail: detail, Remedy: "if the difference is not intended, " + remedy})
+		found = append(found, codes.New("local_roles_differ").Remedyf("if the difference is not intended, %s", remedy).
+			Findingf("%s", detail))
 	}
 	switch {
 	case !m.Copy:
@@ -26,7 +28,8 @@ func (m Mesh) Findings(differences map[string][]Change) (found []topology.Findin
 			" (for a password, use the hash that pg_dumpall --roles-only prints on the primary)"
 	}
 	if detail := describe(differences, false); detail != "" {
-		found = append(found, topology.Finding{Code: "roles_differ", Detail: detail, Remedy: remedy + "; or list the role under roles.local"})
+		found = append(found, codes.New("roles_differ").Remedyf("%s; or list the role under roles.local", remedy).
+			Findingf("%s", detail))
 	}
 	return append(found, m.openings(differences)...)
 }
@@ -46,11 +49,10 @@ func (m Mesh) openings(differences map[string][]Change) []topology.Finding {
 	}
 	names := slices.Compact(slices.Sorted(maps.Values(resets)))
 	sql := strings.Join(slices.Sorted(maps.Keys(resets)), "; ")
-	return []topology.Finding{{
-		Code:   "roles_differ",
-		Detail: "clients can write on a node that is not the primary, because this is off: " + strings.Join(names, ", "),
-		Remedy: "run on each node as a superuser: BEGIN READ WRITE; " + sql + "; COMMIT",
-	}}
+	return []topology.Finding{codes.New("roles_differ").
+		Remedyf("run on each node as a superuser: BEGIN READ WRITE; %s; COMMIT", sql).
+		Findingf("clients can write on a node that is not the primary, because this is off: %s",
+			strings.Join(names, ", "))}
 }
 
 // reset returns the statement that removes a setting.
@@ -71,17 +73,18 @@ func Failure(node string, err error) topology.Finding {
 	if fault, ok := errors.AsType[*topology.Fault](err); ok && fault.Err != nil {
 		err, remedy = fault.Err, cmp.Or(fault.Hint, remedy)
 	}
-	return topology.Finding{Code: "roles_differ", Detail: fmt.Sprintf("agents cannot compare or copy the roles on %s: %v", node, err), Remedy: remedy}
+	return codes.New("roles_differ").Remedy(remedy).
+		Findingf("agents cannot compare or copy the roles on %s: %v", node, err)
 }
 
 // missed is for a node whose changes agents cannot merge with the primary's. The remedy makes its state the oldest.
 func missed(node string, primary reading) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "roles_differ", Node: node, Err: errors.New("this node has changes to roles from before the failover that the new primary lacks, so Healer does not overwrite its roles; pg_dumpall --roles-only on both shows the difference"),
-		Hint: fmt.Sprintf("repeat those changes on %s; then, to let Healer overwrite the roles of %s, run there as a superuser: "+
-			`BEGIN READ WRITE; SELECT healer_ddl.follow_roles(healer_ddl.followed() - 'term' - 'serial'); COMMIT`,
-			primary.Primary, node),
-	}
+	return codes.New("roles_differ").On(node).
+		Remedyf("repeat those changes on %s; then, to let Healer overwrite the roles of %s, run there as a superuser: "+
+			"BEGIN READ WRITE; SELECT healer_ddl.follow_roles(healer_ddl.followed() - 'term' - 'serial'); COMMIT",
+			primary.Primary, node).
+		Errorf("this node has changes to roles from before the failover that the new primary lacks, " +
+			"so Healer does not overwrite its roles; pg_dumpall --roles-only on both shows the difference")
 }
 
 func describe(differences map[string][]Change, local bool) string {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/repair/integrity"
 	"healer/internal/mesh"
@@ -164,7 +165,8 @@ func findings(all []integrity.Breach) (out []topology.Finding) {
 		for _, row := range b.Rows[:min(len(b.Rows), rowsNamed)] {
 			names = append(names, b.Name(row))
 		}
-		f := topology.Finding{Code: "constraint_broken", Detail: b.Problem() + ": " + strings.Join(names, "; "), Remedy: b.Remedy()}
+		f := codes.New("constraint_broken").Remedy(b.Remedy()).
+			Findingf("%s: %s", b.Problem(), strings.Join(names, "; "))
 		switch {
 		case len(names) == 0:
 			f.Detail += "the known violations are fixed, and the table is being scanned for more"

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/sql/schema"
 	"healer/internal/subtables"
 	"healer/topology"
@@ -113,10 +114,9 @@ func (w *Watch) missedFindings(now time.Time) (out []topology.Finding) {
 		return cmp.Or(strings.Compare(a.cause, b.cause), tables[a][0].Compare(tables[b][0]))
 	}) {
 		slices.SortFunc(tables[k], topology.TableName.Compare)
-		f := topology.Finding{
-			Code: "changes_missed", Detail: fmt.Sprintf("the rows of %s still have to be compared: %s", subtables.Names(tables[k]), k.cause),
-			Remedy: "wait: the agent of " + w.node + " will compare the rows; its log shows the reason for any delay",
-		}
+		f := codes.New("changes_missed").
+			Remedyf("wait: the agent of %s will compare the rows; its log shows the reason for any delay", w.node).
+			Findingf("the rows of %s still have to be compared: %s", subtables.Names(tables[k]), k.cause)
 		if k.differs {
 			f.Detail, f.Remedy = fmt.Sprintf("rows of %s differ: %s", subtables.Names(tables[k]), k.cause), repairRemedy
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/mesh"
 	"healer/internal/subtables"
 	"healer/postgres/engine"
@@ -179,8 +180,8 @@ func (w *Watch) readCopies(ctx context.Context, own *mesh.Group, held map[topolo
 }
 
 func copyFinding(link engine.Pair, tables []topology.TableName, failing bool) topology.Finding {
-	f := topology.Finding{Code: "copy_stuck", Detail: fmt.Sprintf("%s does not receive the changes that %s makes to %s: the initial table copy ",
-		link.To, link.From, subtables.Names(tables))}
+	f := codes.New("copy_stuck").Findingf("%s does not receive the changes that %s makes to %s: "+
+		"the initial table copy ", link.To, link.From, subtables.Names(tables))
 	if failing {
 		f.Detail += "keeps failing"
 		f.Remedy = "fix the error that the PostgreSQL log of " + link.To + " shows; for a duplicate key, delete no rows, but run: healer link refresh --dry-run"

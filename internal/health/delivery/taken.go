@@ -2,9 +2,9 @@ package delivery
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -32,14 +32,11 @@ func (w *Watch) takenSlots(ctx context.Context, obs topology.Observation) (taken
 		if now.moves < patientFor-1 {
 			continue
 		}
-		taken = append(taken, topology.Finding{
-			Code: "slot_taken",
-			Detail: fmt.Sprintf("%s is missing changes from %s: slot %s is being consumed by process %d (%s) instead of by its subscription",
-				slot.To, w.node, slot.Name, now.PID, now.Who),
-			Remedy: fmt.Sprintf("if that client is a restored copy of %s, run healer detach on it; "+
-				"otherwise stop the client and give it its own slot; on %s: SELECT pg_terminate_backend(%d)",
-				slot.To, w.node, now.PID),
-		})
+		taken = append(taken, codes.New("slot_taken").
+			Remedyf("if that client is a restored copy of %s, run healer detach on it; otherwise stop the client and "+
+				"give it its own slot; on %s: SELECT pg_terminate_backend(%d)", slot.To, w.node, now.PID).
+			Findingf("%s is missing changes from %s: slot %s is being consumed by process %d (%s) instead of by its "+
+				"subscription", slot.To, w.node, slot.Name, now.PID, now.Who))
 	}
 	return taken, nil
 }

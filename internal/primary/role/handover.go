@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/primary"
 	"healer/internal/primary/election"
 )
@@ -102,7 +103,7 @@ func (s *step) giveUp(code, remedy, cause string) string {
 	if !s.handover.optional() {
 		return ""
 	}
-	s.handover.refused = refuse(code, remedy, "%s, so %s stays the primary", cause, s.node)
+	s.handover.refused = codes.New(code).Remedy(remedy).Errorf("%s, so %s stays the primary", cause, s.node)
 	return cause
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/primary"
 	"healer/internal/rules/term"
 	"healer/topology"
@@ -41,10 +42,7 @@ func (s *step) refuseWhileOvertaken() {
 	}
 	what := " has applied changes ahead of earlier ones from " + strings.Join(late, " and ") +
 		", and those rows have not been compared yet"
-	s.answer.Findings = append(s.answer.Findings, topology.Finding{
-		Code: "rows_overtaken", Detail: s.node + what,
-		Remedy: "let that link catch up: agents then repair the tables with a key, and compare the others",
-	})
+	s.answer.Findings = append(s.answer.Findings, codes.New("rows_overtaken").Findingf("%s%s", s.node, what))
 	inOrder := func(node string) bool { return s.observed(node).Reachable && !term.Overtaken(s.observed(node)) }
 	if !s.overdue(&o.standstill, late) && slices.ContainsFunc(s.View.Fit, inOrder) {
 		s.answer.Lacks = "it" + what

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/primary/election"
 	"healer/internal/rules/quorum"
 	"healer/planner"
@@ -25,17 +26,15 @@ func (s *step) report() {
 	s.reportSettings()
 	s.reportStores()
 	if why := s.refusal(); why != "" && s.Probes.Unwell == "" {
-		a.Findings = append(a.Findings, topology.Finding{
-			Code: "writes_refused", Blocking: s.tenure != nil,
-			Detail: fmt.Sprintf("%s does not accept writes: %s", s.node, why), Remedy: "fix the cause: the node becomes writable a few seconds later",
-		})
+		a.Findings = append(a.Findings, codes.New("writes_refused").Unready(s.tenure != nil).
+			Findingf("%s does not accept writes: %s", s.node, why))
 	}
 }
 
 // reportSettings reports the settings that the agent cannot change. It ignores a server that is down, which the detector reports.
 func (s *step) reportSettings() {
 	if s.Policy.Quorum && s.own.Engine != "" {
-		s.cannot("quorum_unset", SetStandbyNames, s.node, topology.Faultf(topology.Permanent, "quorum_unset", quorum.NativeOnly))
+		s.cannot("quorum_unset", SetStandbyNames, s.node, codes.New("quorum_unset").Errorf(quorum.NativeOnly))
 	}
 	for _, t := range s.tasks {
 		switch {
@@ -52,10 +51,9 @@ func (s *step) reportSettings() {
 
 func (s *step) cannot(code string, what Kind, node string, err error) {
 	cause, remedy := topology.Explained(err)
-	s.answer.Findings = append(s.answer.Findings, topology.Finding{
-		Code: code, Blocking: true, Remedy: cmp.Or(remedy, "healer doctor names what is missing"),
-		Detail: fmt.Sprintf("the agent of %s cannot %s on %s: %s", s.node, what, node, cause),
-	})
+	s.answer.Findings = append(s.answer.Findings, codes.New(code).Unready(true).
+		Remedy(cmp.Or(remedy, "healer doctor names what is missing")).
+		Findingf("the agent of %s cannot %s on %s: %s", s.node, what, node, cause))
 }
 
 // whyNoPrimary explains why there is no primary, and what to do about it.

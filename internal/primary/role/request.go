@@ -2,12 +2,11 @@ package role
 
 import (
 	"cmp"
-	"fmt"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/primary"
 	"healer/internal/primary/election"
-	"healer/topology"
 )
 
 const (
@@ -25,10 +24,6 @@ type request struct {
 	// accepted is set once it only waits for the new primary, and handing while this node's handover runs.
 	accepted, handing bool
 	withdrawnAt       time.Time
-}
-
-func refuse(code, remedy, format string, args ...any) error {
-	return &topology.Fault{Class: topology.Permanent, Code: code, Hint: remedy, Err: fmt.Errorf(format, args...)}
 }
 
 func (s *step) answerRequests() {
@@ -57,13 +52,14 @@ func (s *step) settle(r *request) bool {
 	case !r.accepted || r.handing:
 		return false
 	case v.Stage == election.Serving && v.Node != r.To:
-		r.Err = refuse("successor_behind", "see `healer status`", "%s did not become the primary: the primary is %s", r.To, v.Node)
+		r.Err = codes.New("successor_behind").Remedy("see `healer status`").
+			Errorf("%s did not become the primary: the primary is %s", r.To, v.Node)
 	case v.Stage == election.Serving:
 	case !overdue:
 		return false
 	default:
 		why, remedy := s.whyNoPrimary()
-		r.Err = refuse("no_primary", remedy, "there is no primary yet: %s", why)
+		r.Err = codes.New("no_primary").Remedy(remedy).Errorf("there is no primary yet: %s", why)
 	}
 	if !r.withdrawnAt.IsZero() {
 		r.Paused = s.Now.Sub(r.withdrawnAt).Round(time.Millisecond)
@@ -92,11 +88,12 @@ func (s *step) consider(r *request) bool {
 	case r.accepted:
 		return false
 	case s.tenure == nil && v.Node != "":
-		r.Err = refuse("agent_elsewhere", "send the request to the agent of "+v.Node, "%s is the elected primary", v.Node)
+		r.Err = codes.New("agent_elsewhere").Remedyf("send the request to the agent of %s", v.Node).
+			Errorf("%s is the elected primary", v.Node)
 	case s.tenure == nil:
-		r.Err = refuse("agent_elsewhere", remedy, "there is no primary: %s", why)
+		r.Err = codes.New("agent_elsewhere").Remedy(remedy).Errorf("there is no primary: %s", why)
 	case r.To == s.node:
-		r.Err = refuse("no_primary", remedy, "%s", why)
+		r.Err = codes.New("no_primary").Remedy(remedy).Errorf("%s", why)
 	default:
 		return s.switchOver(r)
 	}
@@ -110,9 +107,10 @@ func (s *step) switchOver(r *request) (final bool) {
 		s.reached(s.Now.Add(retrySoonest))
 		return false
 	case to == "" && r.To != "":
-		r.Err = refuse("not_writable", "GET /writable on that node's agent shows the reason", "%s is not writable, or its agent is not taking part in the election", r.To)
+		r.Err = codes.New("not_writable").Remedy("GET /writable on that node's agent shows the reason").
+			Errorf("%s is not writable, or its agent is not taking part in the election", r.To)
 	case to == "":
-		r.Err = refuse("not_writable", "see `healer status`", "no other node is writable")
+		r.Err = codes.New("not_writable").Remedy("see `healer status`").Errorf("no other node is writable")
 	case r.DryRun:
 		r.To = to
 	default:
@@ -130,10 +128,12 @@ func (s *step) whyNotForced() error {
 	}
 	why := cmp.Or(s.Probes.Unwell, primary.Outside(s.World, s.node), unless(!s.maintained(), "it is under maintenance"), s.refusal(), s.writable.unswitched)
 	if why != "" {
-		return refuse("not_writable", "name another node, or see `healer status`", "%s cannot be the primary: %s", s.node, why)
+		return codes.New("not_writable").Remedy("name another node, or see `healer status`").
+			Errorf("%s cannot be the primary: %s", s.node, why)
 	}
 	if why := s.writable.noQuorum; why != "" {
-		return refuse("no_quorum", "bring back a node, or see docs/quorum.md#go-on-without-a-quorum", "%s cannot be the primary: %s", s.node, why)
+		return codes.New("no_quorum").Remedy("bring back a node, or see docs/quorum.md#go-on-without-a-quorum").
+			Errorf("%s cannot be the primary: %s", s.node, why)
 	}
 	return nil
 }

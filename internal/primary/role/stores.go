@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/primary"
 	"healer/internal/primary/election"
 	"healer/internal/rules/quorum"
@@ -202,9 +203,8 @@ func (s *step) reportStores() {
 		receiver := t.kind == Receive && (t.running == 0 || s.Now.Sub(t.started) < checkEvery)
 		if t.stuck() && (receiver || t.kind == ApplyStored && len(sub.Stores) > 0) {
 			cause, remedy := topology.Explained(t.Err)
-			s.answer.Findings = append(s.answer.Findings, topology.Finding{
-				Code: "store_failed", Blocking: !receiver, Remedy: remedy, Detail: "the agent of " + s.node + " cannot " + string(t.kind) + ": " + cause,
-			})
+			s.answer.Findings = append(s.answer.Findings, codes.New("store_failed").Unready(!receiver).Remedy(remedy).
+				Findingf("the agent of %s cannot %s: %s", s.node, string(t.kind), cause))
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -43,7 +44,8 @@ func (t *task) stuck() bool { return t.Err != nil && topology.ClassOf(t.Err) == 
 
 // fail counts the last attempt as failed, because its result is not good enough.
 func (t *task) fail() {
-	t.Err = topology.Faultf(topology.Transient, "no_primary", "the new primary cannot accept writes yet, because Healer could not record the failover on enough nodes: healer status shows which are unreachable")
+	t.Err = codes.New("no_primary").Transient().Errorf("the new primary cannot accept writes yet, " +
+		"because Healer could not record the failover on enough nodes: healer status shows which are unreachable")
 }
 
 // task returns the task of that kind and subject.

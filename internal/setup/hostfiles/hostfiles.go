@@ -14,8 +14,8 @@ import (
 
 	"healer/config"
 	"healer/detector/gossip"
+	"healer/internal/codes"
 	"healer/postgres/conninfo"
-	"healer/topology"
 )
 
 const (
@@ -197,5 +197,5 @@ func (m *maker) environment(name string) []byte {
 }
 
 func fault(err error, hint string) error {
-	return &topology.Fault{Class: topology.Permanent, Code: "secrets", Err: err, Hint: hint}
+	return codes.New("secrets").Remedy(hint).Wrap(err)
 }

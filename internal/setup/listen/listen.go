@@ -17,7 +17,7 @@ import (
 	"strconv"
 	"strings"
 
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 // Place is where an agent listens for one of its addresses.
@@ -91,17 +91,18 @@ func (h Host) Place(ctx context.Context, m Member, addr string, others []string)
 		reached, err := h.reached(ctx, m, own, others)
 		return Place{Bind: at(m.Listen), Reached: at(reached)}, err
 	case err != nil:
-		return Place{}, &topology.Fault{
-			Class: topology.Permanent, Code: "own_name_unknown", Node: m.Name, Err: fmt.Errorf("cannot determine the address to listen on for %s: %w", addr, err),
-			Hint: fmt.Sprintf("make the name %s resolvable on this host (getent hosts %[1]s), or add `listen: 0.0.0.0` to %s in the configuration file", host, m.Name),
-		}
+		return Place{}, codes.New("own_name_unknown").On(m.Name).
+			Remedyf("make the name %s resolvable on this host (getent hosts %[1]s), or add `listen: "+
+				"0.0.0.0` to %s in the configuration file", host, m.Name).
+			Errorf("cannot determine the address to listen on for %s: %w", addr, err)
 	case !own.IsLoopback():
 		if err := h.Has(ctx, own); err != nil {
-			return Place{}, &topology.Fault{
-				Class: topology.Permanent, Code: "address_elsewhere", Node: m.Name, Err: fmt.Errorf("cannot listen on IP address %s (for %s), because it does not belong to this host: %w", own, addr, err),
-				Hint: fmt.Sprintf("if other hosts reach this one at that address anyway (NAT, a container), add `listen: "+
-					"0.0.0.0` to %s in the configuration file; otherwise correct the address, or pass this host's node to --node", m.Name),
-			}
+			return Place{}, codes.New("address_elsewhere").On(m.Name).
+				Remedyf("if other hosts reach this one at that address anyway (NAT, a container), add `listen: "+
+					"0.0.0.0` to %s in the configuration file; otherwise correct the address, "+
+					"or pass this host's node to --node", m.Name).
+				Errorf("cannot listen on IP address %s (for %s), because it does not belong to this host: %w",
+					own, addr, err)
 		}
 		return Place{Bind: at(own), Reached: at(own)}, nil
 	case Local(host):
@@ -180,12 +181,10 @@ func (h Host) reached(ctx context.Context, m Member, own netip.Addr, others []st
 		unknown = errors.New("this host's name does not resolve, and the other agents' addresses are all loopback addresses")
 	}
 	if unknown != nil {
-		return own, &topology.Fault{
-			Class: topology.Transient, Code: "own_address_unknown", Node: m.Name,
-			Err: fmt.Errorf("cannot determine at which address the other agents reach this host: %w", unknown),
-			Hint: fmt.Sprintf("start the agent again when the network is up and the hosts' names resolve, or add `listen: ADDRESS` to %s in the configuration file",
-				m.Name),
-		}
+		return own, codes.New("own_address_unknown").On(m.Name).Transient().
+			Remedyf("start the agent again when the network is up and the hosts' names resolve, or add `listen: "+
+				"ADDRESS` to %s in the configuration file", m.Name).
+			Errorf("cannot determine at which address the other agents reach this host: %w", unknown)
 	}
 	return own, nil
 }

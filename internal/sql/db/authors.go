@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -64,11 +65,11 @@ func ParseAuthors(got Rows, node string, names map[string]string) (map[uint32]st
 	}
 	for id, author := range Writers(names) {
 		if other, taken := authors[id]; taken && other != author {
-			return nil, &topology.Fault{
-				Class: topology.Permanent, Code: "origin_ambiguous", Node: node,
-				Err:  fmt.Errorf("cannot tell the commits of node %s from those of %s, because both are recorded with origin ID %d", author, other, id),
-				Hint: fmt.Sprintf("if the entry of pg_replication_origin with roident %d is unused, drop it; otherwise rename node %s, whose ID is a hash of its name", id, author),
-			}
+			return nil, codes.New("origin_ambiguous").On(node).
+				Remedyf("if the entry of pg_replication_origin with roident %d is unused, drop it; "+
+					"otherwise rename node %s, whose ID is a hash of its name", id, author).
+				Errorf("cannot tell the commits of node %s from those of %s, "+
+					"because both are recorded with origin ID %d", author, other, id)
 		}
 		authors[id] = author
 	}

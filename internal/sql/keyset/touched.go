@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -273,12 +274,8 @@ func (t *Touched) mergeTable(name topology.TableName, of *Touched, from *Table) 
 	if have := t.Tables[name]; have != nil {
 		order = Permutation(have.Columns, from.Columns)
 		if order == nil {
-			return &topology.Fault{
-				Class: topology.Permanent, Code: "key_differs",
-				Err: fmt.Errorf("cannot match the rows of table %s between the surviving nodes: its key columns are %q on one node and %q on another",
-					name, have.Columns, from.Columns),
-				Hint: "give the table the same primary key on every node",
-			}
+			return codes.New("key_differs").Errorf("cannot match the rows of table %s between the surviving nodes: "+
+				"its key columns are %q on one node and %q on another", name, have.Columns, from.Columns)
 		}
 	}
 	columns := from.Columns

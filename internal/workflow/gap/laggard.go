@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/internal/sql/keyset"
 	"healer/planner"
@@ -111,11 +112,9 @@ func (l *Laggard) lockFault(err error) error {
 	if topology.ClassOf(err) != topology.Conflict || l.lostAt.IsZero() || time.Since(l.lostAt) > sessionLinger {
 		return err
 	}
-	return &topology.Fault{
-		Class: topology.Transient, Code: "lock_lingers", Node: l.Target,
-		Err: errors.New("cannot resume replaying transactions yet: Healer's previous connection broke, " +
-			"and its backend probably still holds the advisory lock for the replay; Healer tries again until that backend has exited"),
-	}
+	return codes.New("lock_lingers").On(l.Target).Transient().
+		Errorf("cannot resume replaying transactions yet: Healer's previous connection broke, and its backend " +
+			"probably still holds the advisory lock for the replay; Healer tries again until that backend has exited")
 }
 
 // AddConflicts adds the conflicts of an attempt and returns those of all.

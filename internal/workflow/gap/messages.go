@@ -3,8 +3,8 @@ package gap
 import (
 	"context"
 	"errors"
-	"fmt"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/carry/replay"
 	"healer/planner"
@@ -100,11 +100,9 @@ func (c *replaying) byHand(command engine.Command, confirm string) error {
 	if command.Paste != "" {
 		by = command.Paste + ";"
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "message_in_gap", Node: c.laggard.Target,
-		Hint: fmt.Sprintf("on %s: %s %s; and run the recovery again. That origin tells Healer that the command is done",
-			c.laggard.Target, by, confirm),
-		Err: fmt.Errorf("transaction %s from %s contains a queued pglogical or Spock command that Healer cannot replay: %s",
-			c.messages.lsn, c.plan.Node, command.Stop),
-	}
+	return codes.New("message_in_gap").On(c.laggard.Target).
+		Remedyf("on %s: %s %s; and run the recovery again. That origin tells Healer that the command is done",
+			c.laggard.Target, by, confirm).
+		Errorf("transaction %s from %s contains a queued pglogical or Spock command that Healer cannot replay: %s",
+			c.messages.lsn, c.plan.Node, command.Stop)
 }

@@ -3,11 +3,11 @@ package linkheal
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
@@ -236,10 +236,10 @@ func (m *marked) conclude(ctx context.Context, verdicts []duplicate.Verdict, ref
 		d := v.Duplicate
 		switch why := refused[v.ID()]; {
 		case why != nil:
-			m.refused = &topology.Fault{
-				Code: "duplicate_undecided", Hint: "correct those rows, or give one of the two duplicates another unique value; then run healer link heal",
-				Err: fmt.Errorf("%s, and Healer cannot merge them: %w", d, why),
-			}
+			m.refused = codes.New("duplicate_undecided").
+				Remedy("correct those rows, or give one of the two duplicates another unique value; "+
+					"then run healer link heal").
+				Errorf("%s, and Healer cannot merge them: %w", d, why)
 			continue
 		case v.Outcome == duplicate.Ask:
 			d.State = topology.DuplicateAsked

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/carry/replay"
 	"healer/internal/data/compare/conflict"
@@ -73,7 +74,7 @@ func (r *Resolver) Resolve(ctx context.Context, links []Stopped, o Options) (exe
 	peers, err := s.Peers(ctx, s.options.Nodes)
 	defer step.ClosePeers(ctx, peers)
 	if err != nil { // a new plan can leave out that node
-		return executor.Result{}, &topology.Fault{Class: topology.Conflict, Code: "node_unreachable", Err: err}
+		return executor.Result{}, codes.New("node_unreachable").Conflict().Wrap(err)
 	}
 	defer s.closeSessions(ctx)
 	s.duplicates, err = duplicate.Begin(ctx, peers, o.rules(now))
@@ -111,8 +112,9 @@ func (s *attempt) heal(ctx context.Context, links []Stopped) error {
 		return cmp.Or(refused, s.stopped(), err)
 	}
 	if s.marked.unfinished {
-		s.unresolved = cmp.Or[error](s.unresolved, topology.Faultf(topology.Conflict, "unsettled",
-			"rows with the same unique value are not merged yet, because clients keep writing to them or to the rows that reference them; try again when they are idle, as agents do by themselves"))
+		s.unresolved = cmp.Or[error](s.unresolved, codes.New("unsettled").Conflict().
+			Errorf("rows with the same unique value are not merged yet, because clients keep writing to them or to "+
+				"the rows that reference them; try again when they are idle, as agents do by themselves"))
 	}
 	return cmp.Or(s.marked.refused, s.unresolved)
 }
@@ -145,7 +147,7 @@ func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription s
 	}
 	at := slices.IndexFunc(n.Subscriptions, func(sub topology.Subscription) bool { return sub.Name == subscription })
 	if at < 0 {
-		return topology.Faultf(topology.Conflict, "no_subscription", "%s no longer has subscription %s", n.Name, subscription)
+		return codes.New("no_subscription").Conflict().Errorf("%s no longer has subscription %s", n.Name, subscription)
 	}
 	provider, err := s.Observed(pair.From)
 	if err != nil {
@@ -162,7 +164,8 @@ func (s *attempt) takeOver(ctx context.Context, pair engine.Pair, subscription s
 		return err
 	}
 	if !s.options.adopts(l.mark.Cause) {
-		return topology.Faultf(topology.Conflict, "lock_held", "another agent or command is already repairing the link from %s to %s", pair.From, pair.To)
+		return codes.New("lock_held").Conflict().
+			Errorf("another agent or command is already repairing the link from %s to %s", pair.From, pair.To)
 	}
 	conn, err := s.Session(ctx, n.Name)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/data/sequences"
 	"healer/postgres"
 	"healer/postgres/conninfo"
@@ -123,10 +124,9 @@ func (r *filling) room(ctx context.Context) (err error) {
 			return err
 		}
 		if len(raise) > 0 {
-			err = Obstacles(err, &topology.Fault{
-				Code: "no_room", Node: n, Hint: "run this on " + n + ", and restart the server: " + strings.Join(raise, " "),
-				Err: errors.New("the server's replication settings are too low for the new slots and subscriptions"),
-			})
+			err = Obstacles(err, codes.New("no_room").On(n).
+				Remedyf("run this on %s, and restart the server: %s", n, strings.Join(raise, " ")).
+				Errorf("the server's replication settings are too low for the new slots and subscriptions"))
 		}
 	}
 	return err
@@ -141,10 +141,9 @@ func (r *filling) suits(ctx context.Context) error {
 		return err
 	}
 	if has != want {
-		return &topology.Fault{
-			Code: "encoding_differs", Node: r.node, Hint: "create the database again, with TEMPLATE template0 ENCODING " + postgres.Literal(want),
-			Err: fmt.Errorf("the database has encoding %s, but the database on %s has %s", has, r.source, want),
-		}
+		return codes.New("encoding_differs").On(r.node).
+			Remedyf("create the database again, with TEMPLATE template0 ENCODING %s", postgres.Literal(want)).
+			Errorf("the database has encoding %s, but the database on %s has %s", has, r.source, want)
 	}
 	there, _, err := r.ownTables(ctx)
 	if err != nil || len(there) > 0 {
@@ -185,10 +184,10 @@ func (r *filling) allot(ctx context.Context) error {
 		r.note("these sequences get a larger increment, so that each node generates different values: %s", strings.Join(crowded, ", "))
 		return nil
 	}
-	return &topology.Fault{
-		Code: "sequence_shared", Err: errors.New(why),
-		Hint: "if only one node inserts rows, use --shared-sequences; otherwise change the sequences first:\n" + strings.Join(sequences.Remedy(got.Crowded...), "\n"),
-	}
+	return codes.New("sequence_shared").
+		Remedyf("if only one node inserts rows, use --shared-sequences; otherwise change the sequences first:\n%s",
+			strings.Join(sequences.Remedy(got.Crowded...), "\n")).
+		Errorf("%s", why)
 }
 
 // protect creates the recovery slots between the node and its peers, if the agents keep such slots. The agents learn of the

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/postgres/engine"
 	"healer/topology"
 )
@@ -24,13 +25,12 @@ func (r *filling) alike(ctx context.Context) error {
 		}
 		theirs, _ = withoutJournal(theirs)
 		if said := differences(r.source, p, r.tables, theirs); len(said) > 0 {
-			return &topology.Fault{
-				Class: topology.Permanent, Code: "published_otherwise", Node: p,
-				Hint: fmt.Sprintf("give publications %s on %s and %s the same tables, WHERE conditions and column lists (ALTER PUBLICATION ... "+
-					"SET TABLE), or remove these tables from the publications for now and copy them by hand",
-					strings.Join(r.to[p].Publications, ", "), r.source, p),
-				Err: fmt.Errorf("%s and %s publish different data, so the copy to %s would be incomplete: %s", r.source, p, r.node, strings.Join(said, "; ")),
-			}
+			return codes.New("published_otherwise").On(p).
+				Remedyf("give publications %s on %s and %s the same tables, WHERE conditions and column lists (ALTER "+
+					"PUBLICATION ... SET TABLE), or remove these tables from the publications for now and copy "+
+					"them by hand", strings.Join(r.to[p].Publications, ", "), r.source, p).
+				Errorf("%s and %s publish different data, so the copy to %s would be incomplete: %s",
+					r.source, p, r.node, strings.Join(said, "; "))
 		}
 	}
 	return nil

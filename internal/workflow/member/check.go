@@ -3,11 +3,11 @@ package member
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/planner"
 	"healer/postgres/conninfo"
 	"healer/topology"
@@ -26,7 +26,7 @@ func Refused(r *planner.Refusal) error {
 	if r.Wait {
 		class = topology.Conflict
 	}
-	return &topology.Fault{Class: class, Code: string(r.Reason), Node: r.Node, Hint: r.Remedy, Err: errors.New(r.Why)}
+	return codes.New(string(r.Reason)).On(r.Node).Class(class).Remedy(r.Remedy).Errorf("%s", r.Why)
 }
 
 // replan plans again, because the mesh may have changed during the wait for an operator or for the lock.
@@ -38,7 +38,8 @@ func (r *run) replan(ctx context.Context) error {
 	t := r.Trigger
 	unforced := t.Kind == planner.Readmit && !t.Asked.Force
 	if (unforced || r.Fill.Unattended) && r.keptOut(r.Observation) && !r.keptOut(r.seen) {
-		return &topology.Fault{Class: topology.Conflict, Code: "not_parted", Node: r.node, Err: errors.New("there is nothing left to do: the node has rejoined the cluster in the meantime")}
+		return codes.New("not_parted").On(r.node).Conflict().
+			Errorf("there is nothing left to do: the node has rejoined the cluster in the meantime")
 	}
 	if unforced {
 		// If nothing seems wrong any more, that proves nothing: the node's WAL may simply have grown past the LSN that the
@@ -51,7 +52,8 @@ func (r *run) replan(ctx context.Context) error {
 		return Refused(refusal)
 	}
 	if p.Shape() != r.Plan.Shape() || p.Resumed != r.Plan.Resumed {
-		return &topology.Fault{Class: topology.Conflict, Code: "plan_changed", Node: r.node, Hint: "run the command again", Err: errors.New("the state of the cluster has changed since the plan was made")}
+		return codes.New("plan_changed").On(r.node).Conflict().Remedy("run the command again").
+			Errorf("the state of the cluster has changed since the plan was made")
 	}
 	r.Plan.Removes = p.Removes
 	return nil

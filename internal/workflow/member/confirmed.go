@@ -2,12 +2,11 @@ package member
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/rules/quorum"
 	"healer/internal/rules/term"
 	"healer/postgres"
@@ -29,10 +28,8 @@ func (r *filling) notThePrimary(context.Context) error {
 	if !sameServer || !slices.Contains(term.Latest(r.seen), r.node) {
 		return nil
 	}
-	return &topology.Fault{
-		Code: "not_empty", Node: r.node, Hint: "first move the role: healer switchover --to " + r.source,
-		Err: errors.New("this node is the primary, so a rebuild could destroy commits that only it has"),
-	}
+	return codes.New("not_empty").On(r.node).Remedyf("first move the role: healer switchover --to %s", r.source).
+		Errorf("this node is the primary, so a rebuild could destroy commits that only it has")
 }
 
 // stopConfirming disables the node's subscriptions, which ends its receiver too.
@@ -77,11 +74,9 @@ func (r *filling) relieve(ctx context.Context, relief quorum.Relief) error {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return &topology.Fault{
-				Class: topology.Transient, Code: "no_quorum", Node: r.node,
-				Err:  fmt.Errorf("the node keeps its rows for now, because %s", why),
-				Hint: "first let the other nodes catch up: healer status shows what holds them back",
-			}
+			return codes.New("no_quorum").On(r.node).Transient().
+				Remedy("first let the other nodes catch up: healer status shows what holds them back").
+				Errorf("the node keeps its rows for now, because %s", why)
 		}
 		if err := postgres.Pause(ctx, reliefPoll); err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/sql/schema"
 	"healer/postgres/conninfo"
 	"healer/topology"
@@ -149,8 +150,10 @@ func pgDump(ctx context.Context, bin string, n config.Node, args ...string) (*ex
 func (r *filling) output(cmd *exec.Cmd) (string, error) {
 	out, err := output(cmd)
 	if err != nil {
-		return "", &topology.Fault{Code: "pg_dump", Node: r.source, Hint: "check that Healer's role may read the whole schema, " +
-			"or create the tables by hand and use --schema-prepared", Err: err}
+		return "", codes.New("pg_dump").On(r.source).
+			Remedy("check that Healer's role may read the whole schema, " +
+				"or create the tables by hand and use --schema-prepared").
+			Wrap(err)
 	}
 	return out, nil
 }
@@ -208,9 +211,8 @@ func plainSQL(script string) string {
 
 // findDump finds the directory of a pg_dump that is not older than the server, with its pg_restore.
 func findDump(ctx context.Context, dir string, server int) (string, error) {
-	fault := &topology.Fault{
-		Code: "pg_dump", Hint: fmt.Sprintf("use --pg-bin to name a directory with pg_dump %d or newer, or create the tables by hand and use --schema-prepared", server),
-	}
+	problem := codes.New("pg_dump").Remedyf("use --pg-bin to name a directory with pg_dump %d or newer, "+
+		"or create the tables by hand and use --schema-prepared", server)
 	name := "pg_dump"
 	if dir != "" {
 		name = filepath.Join(dir, name)
@@ -220,26 +222,22 @@ func findDump(ctx context.Context, dir string, server int) (string, error) {
 		program, err = filepath.Abs(program)
 	}
 	if err != nil {
-		fault.Err = fmt.Errorf("pg_dump is needed to copy the schema, but was not found: %w", err)
-		return "", fault
+		return "", problem.Errorf("pg_dump is needed to copy the schema, but was not found: %w", err)
 	}
 	said, err := exec.CommandContext(ctx, program, "--version").Output()
 	if err != nil {
-		fault.Err = fmt.Errorf("%s --version: %w", program, err)
-		return "", fault
+		return "", problem.Errorf("%s --version: %w", program, err)
 	}
 	m := regexp.MustCompile(`\) (\d+)`).FindSubmatch(said)
 	if m == nil {
-		fault.Err = fmt.Errorf("%s does not seem to be PostgreSQL's own program: its --version output is %q", program, bytes.TrimSpace(said))
-		return "", fault
+		return "", problem.Errorf("%s does not seem to be PostgreSQL's own program: "+
+			"its --version output is %q", program, bytes.TrimSpace(said))
 	}
 	if major, err := strconv.Atoi(string(m[1])); err != nil || major < server {
-		fault.Err = fmt.Errorf("%s is version %s and cannot dump PostgreSQL %d", program, m[1], server)
-		return "", fault
+		return "", problem.Errorf("%s is version %s and cannot dump PostgreSQL %d", program, m[1], server)
 	}
 	if _, err := exec.LookPath(filepath.Join(filepath.Dir(program), "pg_restore")); err != nil {
-		fault.Err = fmt.Errorf("there is no pg_restore in the same directory as %s: %w", program, err)
-		return "", fault
+		return "", problem.Errorf("there is no pg_restore in the same directory as %s: %w", program, err)
 	}
 	return filepath.Dir(program), nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/sql/schema"
 	"healer/planner"
 	"healer/postgres"
@@ -302,10 +303,9 @@ func (r *filling) snapshot(ctx context.Context) (*postgres.Snapshot, map[string]
 			return nil, nil, err
 		}
 	}
-	return nil, nil, &topology.Fault{
-		Class: topology.Transient, Code: "source_moved", Node: r.source, Hint: "stop any script that enables subscriptions, and run the command again",
-		Err: errors.New("cannot take a snapshot of this node to copy from: its subscriptions must stay disabled for a moment, but another session enabled them again during every attempt"),
-	}
+	return nil, nil, codes.New("source_moved").On(r.source).Transient().
+		Errorf("cannot take a snapshot of this node to copy from: its subscriptions must stay disabled for a moment, " +
+			"but another session enabled them again during every attempt")
 }
 
 // snapshotWhilePaused takes the snapshot while the source's subscriptions are disabled, and reads the source's progress for
@@ -324,11 +324,7 @@ func (r *filling) snapshotWhilePaused(ctx context.Context) (snap *postgres.Snaps
 			err = errors.Join(err, r.Engine.Unfence(again, r.source, f))
 		}
 		if err != nil && limited.Err() != nil && ctx.Err() == nil {
-			err = &topology.Fault{
-				Class: topology.Transient, Code: "source_busy", Node: r.source, Err: err,
-				Hint: "a long transaction is open on that node (see pg_stat_activity.xact_start): " +
-					"wait for it to end and run the command again, or raise --pause-limit",
-			}
+			err = codes.New("source_busy").On(r.source).Transient().Wrap(err)
 		}
 	}()
 	for _, p := range r.peers {

@@ -3,11 +3,10 @@ package member
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 // Publications, subscriptions and extensions outlast the replacement of a schema, but parts of them go with the
@@ -52,10 +51,9 @@ func (r *replacing) noLocalReplication(ctx context.Context) error {
 }
 
 func (r *replacing) irreplaceable(what string) error {
-	return &topology.Fault{
-		Code: "not_empty", Node: r.node, Err: errors.New("a rebuild would destroy " + what),
-		Hint: "drop it on " + r.node + " after SET healer.record_ddl = off, and create it again after the rebuild",
-	}
+	return codes.New("not_empty").On(r.node).
+		Remedyf("drop it on %s after SET healer.record_ddl = off, and create it again after the rebuild", r.node).
+		Errorf("a rebuild would destroy %s", what)
 }
 
 // attachedSQL selects the triggers, constraints and the like of extensions' tables. pg_dump leaves them all out, even
@@ -104,12 +102,10 @@ func (r *replacing) extensionUpdates(ctx context.Context) (parts []part, _ error
 	err := r.Servers[r.source].JSON(ctx, &updates, updatesSQL, string(versions))
 	for _, sql := range updates {
 		parts = append(parts, part{sql: sql, fault: func(err error) error {
-			return &topology.Fault{
-				Code: "schema_unmade", Node: r.node,
-				Err: fmt.Errorf("cannot update an extension to its version on %s: %s", r.source, serverMessage(err)),
-				Hint: "install that version on " + r.node + ", and run there as a superuser: " +
-					"SET healer.record_ddl = off; BEGIN READ WRITE; " + sql + "; COMMIT",
-			}
+			return codes.New("schema_unmade").On(r.node).
+				Remedyf("install that version on %s, and run there as a superuser: SET healer.record_ddl = off; "+
+					"BEGIN READ WRITE; %s; COMMIT", r.node, sql).
+				Errorf("cannot update an extension to its version on %s: %s", r.source, serverMessage(err))
 		}})
 	}
 	return parts, err

@@ -3,10 +3,10 @@ package member
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/migration/journal"
 	"healer/internal/sql/schema"
 	"healer/planner"
@@ -43,11 +43,9 @@ func (r *run) ownSlots(ctx context.Context) (found error) {
 		if err := r.Servers[node].JSON(ctx, &stranger, strangerSQL, slot); err != nil || !stranger {
 			return err
 		}
-		return &topology.Fault{
-			Code: "no_room", Node: node, Hint: "move its reader to a slot with another name, and drop it",
-			Err: fmt.Errorf("the mesh needs the name of replication slot %q, "+
-				"which is physical, or belongs to another database or plugin", slot),
-		}
+		return codes.New("no_room").On(node).Remedy("move its reader to a slot with another name, and drop it").
+			Errorf("the mesh needs the name of replication slot %q, which is physical, "+
+				"or belongs to another database or plugin", slot)
 	}
 	for _, p := range r.peers {
 		found = Obstacles(found, check(p, r.to[p].Slot), check(r.node, r.back[p].Slot))
@@ -60,10 +58,10 @@ func (r *run) readPublished(ctx context.Context) error {
 	tables, err := r.Engine.Published(ctx, r.source, r.to[r.source].Publications)
 	r.tables, r.journaled = withoutJournal(tables)
 	if err == nil && len(r.tables) == 0 {
-		err = &topology.Fault{
-			Code: "nothing_published", Node: r.source, Hint: "on " + r.source + ": ALTER PUBLICATION ... ADD TABLE ..., then run the command again",
-			Err: fmt.Errorf("there is nothing to replicate to %s: publications %q on this node contain no tables", r.node, r.to[r.source].Publications),
-		}
+		err = codes.New("nothing_published").On(r.source).
+			Remedyf("on %s: ALTER PUBLICATION ... ADD TABLE ..., then run the command again", r.source).
+			Errorf("there is nothing to replicate to %s: publications %q on this node contain no tables",
+				r.node, r.to[r.source].Publications)
 	}
 	return err
 }
@@ -101,11 +99,11 @@ func (r *run) link(ctx context.Context, from, to string) (engine.Link, error) {
 		return out, err
 	}
 	if known && out.ConnInfo == "" && r.Fill.Connections[from] == "" {
-		return out, &topology.Fault{
-			Code: "conninfo_unreadable", Node: to, Err: fmt.Errorf("cannot find the connection string for subscriptions to %s, "+
-				"because Healer's role may not read pg_subscription.subconninfo", from),
-			Hint: "grant SELECT on that column, or run healer node " + string(r.Plan.Kind) + " with --connection NODE=CONNINFO for each node",
-		}
+		return out, codes.New("conninfo_unreadable").On(to).
+			Remedyf("grant SELECT on that column, or run healer node %s with --connection NODE=CONNINFO for each node",
+				string(r.Plan.Kind)).
+			Errorf("cannot find the connection string for subscriptions to %s, "+
+				"because Healer's role may not read pg_subscription.subconninfo", from)
 	}
 	if !known {
 		n, _ := r.Config.Node(from)
@@ -119,10 +117,10 @@ func (r *run) link(ctx context.Context, from, to string) (engine.Link, error) {
 		out.Publications = r.anyPublications()
 	}
 	if len(out.Publications) == 0 {
-		return out, &topology.Fault{
-			Code: "no_subscription", Node: to, Hint: "first create the subscriptions between the other nodes",
-			Err: fmt.Errorf("cannot tell which publications %s should subscribe to on %s: Healer takes their names from the existing subscriptions, and has found none", to, from),
-		}
+		return out, codes.New("no_subscription").On(to).
+			Remedy("first create the subscriptions between the other nodes").
+			Errorf("cannot tell which publications %s should subscribe to on %s: "+
+				"Healer takes their names from the existing subscriptions, and has found none", to, from)
 	}
 	return out, nil
 }
@@ -210,7 +208,8 @@ func (r *filling) withoutRows(ctx context.Context, tables []topology.TableName) 
 			return err
 		}
 		if some {
-			return &topology.Fault{Code: "not_empty", Node: r.node, Hint: hint, Err: fmt.Errorf("cannot copy the data from %s, because table %s is not empty", r.source, t)}
+			return codes.New("not_empty").On(r.node).Remedy(hint).
+				Errorf("cannot copy the data from %s, because table %s is not empty", r.source, t)
 		}
 	}
 	return nil

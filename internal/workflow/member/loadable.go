@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/sql/db"
 	"healer/postgres"
 	"healer/topology"
@@ -113,8 +114,7 @@ func untestable(err error) bool {
 }
 
 func unloadable(node string, why error) error {
-	return &topology.Fault{
-		Code: "rows_unloadable", Node: node, Err: fmt.Errorf("%w, so the table cannot be copied", why),
-		Hint: "on " + node + ", correct the rows, or drop the constraint and add it again as NOT VALID",
-	}
+	return codes.New("rows_unloadable").On(node).
+		Remedyf("on %s, correct the rows, or drop the constraint and add it again as NOT VALID", node).
+		Errorf("%w, so the table cannot be copied", why)
 }

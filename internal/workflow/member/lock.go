@@ -7,10 +7,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/sql/db"
 	"healer/planner"
 	"healer/postgres"
-	"healer/topology"
 )
 
 // lockRetry is the pause between two attempts at a node's lock.
@@ -43,10 +43,10 @@ func awaitLock(ctx context.Context, conn *pgconn.PgConn, node string, deadline t
 		case len(got) > 0:
 			return nil
 		case time.Now().After(deadline):
-			return &topology.Fault{
-				Class: topology.Conflict, Code: string(planner.RecoveryRunning), Node: node, Err: ErrLocked,
-				Hint: "wait until it ends, or find it in healer recovery history and stop it: healer recovery cancel ID",
-			}
+			return codes.New(string(planner.RecoveryRunning)).On(node).Conflict().
+				Remedy("wait until it ends, or find it in healer recovery history and stop it: " +
+					"healer recovery cancel ID").
+				Wrap(ErrLocked)
 		}
 		select {
 		case <-ctx.Done():

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/postgres"
-	"healer/topology"
 )
 
 // usedRolesSQL selects the roles that a dump of the schema names.
@@ -24,10 +24,10 @@ func (r *filling) missingRoles(ctx context.Context) error {
 	if err != nil || len(missing) < 2 {
 		return err
 	}
-	return &topology.Fault{
-		Code: "schema_unmade", Node: r.node, Hint: "create them as they are on " + r.source + "; pg_dumpall --roles-only prints the SQL",
-		Err: fmt.Errorf("cannot copy the schema from %s, because these roles do not exist: %s", r.source, strings.Join(missing, ", ")),
-	}
+	return codes.New("schema_unmade").On(r.node).
+		Remedyf("create them as they are on %s; pg_dumpall --roles-only prints the SQL", r.source).
+		Errorf("cannot copy the schema from %s, because these roles do not exist: %s",
+			r.source, strings.Join(missing, ", "))
 }
 
 // asOwnerSQL switches to role %s if that can create the extension %s.

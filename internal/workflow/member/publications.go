@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/sql/schema"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -67,10 +68,10 @@ func (r *filling) firstOwner(ctx context.Context) (string, error) {
 	if err := errors.Join(s.JSON(ctx, &unfitHere, unfitSQL, owner), r.Servers[r.node].JSON(ctx, &unfitThere, unfitSQL, owner)); err != nil || !unfitHere && !unfitThere {
 		return owner, err
 	}
-	r.unpublishable = Obstacles(r.unpublishable, &topology.Fault{
-		Code: "subscription_owner", Err: fmt.Errorf("role %q owns the tables, but lacks the privileges to own a publication and subscriptions", owner),
-		Hint: fmt.Sprintf("on every server: ALTER ROLE %[1]s LOGIN; GRANT CREATE ON DATABASE %[2]s TO %[1]s", postgres.Ident(owner), postgres.Ident(s.Database())),
-	})
+	r.unpublishable = Obstacles(r.unpublishable, codes.New("subscription_owner").
+		Remedyf("on every server: ALTER ROLE %[1]s LOGIN; GRANT CREATE ON DATABASE %[2]s TO %[1]s",
+			postgres.Ident(owner), postgres.Ident(s.Database())).
+		Errorf("role %q owns the tables, but lacks the privileges to own a publication and subscriptions", owner))
 	return owner, nil
 }
 
@@ -118,11 +119,11 @@ func (r *filling) planFirstPublication(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if keyless := all.names(func(t userTable) bool { return t.Leaf && !t.Keyed }); len(keyless) > 0 {
-		r.unpublishable = Obstacles(r.unpublishable, &topology.Fault{
-			Code: "no_key", Node: r.source, Err: errors.New("these tables have no replica identity, " +
-				"so PostgreSQL would refuse UPDATE and DELETE on them once they are published: " + names(keyless)),
-			Hint: "add a primary key, or ALTER TABLE " + schema.QuoteTable(keyless[0]) + " REPLICA IDENTITY FULL; or choose the tables: CREATE PUBLICATION " + firstPublication + " FOR TABLE ...",
-		})
+		r.unpublishable = Obstacles(r.unpublishable, codes.New("no_key").On(r.source).
+			Remedyf("add a primary key, or ALTER TABLE %s REPLICA IDENTITY FULL; or choose the tables: "+
+				"CREATE PUBLICATION %s FOR TABLE ...", schema.QuoteTable(keyless[0]), firstPublication).
+			Errorf("these tables have no replica identity, "+
+				"so PostgreSQL would refuse UPDATE and DELETE on them once they are published: %s", names(keyless)))
 	}
 	var roots []string
 	r.tables = nil
@@ -135,7 +136,8 @@ func (r *filling) planFirstPublication(ctx context.Context) (string, error) {
 		}
 	}
 	if len(r.tables) == 0 {
-		return "", &topology.Fault{Code: "nothing_published", Node: r.source, Hint: "create your tables there first", Err: errors.New("the database has no table to replicate")}
+		return "", codes.New("nothing_published").On(r.source).Remedy("create your tables there first").
+			Errorf("the database has no table to replicate")
 	}
 	if r.Config.Schema.Heal != config.HealSchema {
 		r.note("publication %s contains the tables that exist now; add future tables to it on every node (docs/nodes.md#from-a-single-server)", firstPublication)
@@ -174,5 +176,7 @@ func bySuperuser(node string, err error, do string) error {
 	if !ok || !postgres.Is(err, "42501") { // insufficient_privilege
 		return err
 	}
-	return &topology.Fault{Class: fault.Class, Code: fault.Code, Node: node, Err: fault.Err, Hint: "as a superuser on " + node + ": " + do + "; then run the command again"}
+	return codes.New(fault.Code).On(node).Class(fault.Class).
+		Remedyf("as a superuser on %s: %s; then run the command again", node, do).
+		Wrap(fault.Err)
 }

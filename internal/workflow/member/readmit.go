@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/merge"
 	"healer/internal/data/compare/rowsync"
@@ -56,7 +57,8 @@ func (r *readmission) comparable(ctx context.Context) error {
 	}
 	r.specs = rowsync.Specs(slices.DeleteFunc(tables, func(t mesh.Table) bool { return len(t.Links) == 0 }))
 	if err == nil && len(r.specs) == 0 {
-		err = &topology.Fault{Class: topology.Permanent, Code: "nothing_published", Node: r.node, Err: errors.New("cannot readmit the node: no table is replicated between the nodes, so there are no rows to compare; check the publications and subscriptions")}
+		err = codes.New("nothing_published").On(r.node).Errorf("cannot readmit the node: no table is replicated " +
+			"between the nodes, so there are no rows to compare; check the publications and subscriptions")
 	}
 	return err
 }

@@ -3,17 +3,16 @@ package member
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
 	"healer/config"
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/sequences"
 	"healer/internal/workflow/wait"
 	"healer/planner"
 	"healer/postgres"
-	"healer/topology"
 )
 
 // refilling is the rebuild by which a Restore gives one node the schema and the rows of the restored one. Its mesh consists of that
@@ -94,6 +93,8 @@ func (r *refilling) keepSequences(ctx context.Context) ([]part, error) {
 			r.node, strings.Join(kept.Guessed, ", "))
 	}
 	return []part{{sql: strings.Join(kept.SQL, ";\n"), dependent: true, fault: func(err error) error {
-		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: fmt.Errorf("the node's schema was not replaced with that of %s, because Healer could not preserve the current values of the node's sequences: %s", r.source, serverMessage(err))}
+		return codes.New("schema_unmade").On(r.node).
+			Errorf("the node's schema was not replaced with that of %s, because Healer could not preserve the current "+
+				"values of the node's sequences: %s", r.source, serverMessage(err))
 	}}}, err
 }

@@ -3,15 +3,14 @@ package member
 import (
 	"context"
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/postgres"
-	"healer/topology"
 )
 
 // part is a piece of SQL that succeeds or fails as a whole.
@@ -69,10 +68,10 @@ func (r *filling) schemaParts(script string) (parts []part) {
 }
 
 func (r *filling) schemaFault(name, kind, sql string, err error) error {
-	f := &topology.Fault{
-		Code: "schema_unmade", Node: r.node, Err: fmt.Errorf("cannot create %s %s: %s", strings.ToLower(kind), name, serverMessage(err)),
-		Hint: "as a superuser on " + r.node + ": load the output of pg_dump --schema-only --no-subscriptions from " + r.source,
-	}
+	f := codes.New("schema_unmade").On(r.node).
+		Remedyf("as a superuser on %s: load the output of pg_dump --schema-only --no-subscriptions from %s",
+			r.node, r.source).
+		Errorf("cannot create %s %s: %s", strings.ToLower(kind), name, serverMessage(err))
 	switch denied := postgres.Is(err, "42501"); { // insufficient_privilege
 	case kind == "EXTENSION" && denied:
 		f.Hint = "as a superuser on " + r.node + ": " + regexp.MustCompile(`CREATE EXTENSION [^\n]*`).FindString(sql)
@@ -179,8 +178,8 @@ func (r *filling) futureRights(ctx context.Context) error {
 	if err := r.Servers[r.node].JSON(ctx, &grants, ungrantedSQL, link.Owner, owners); err != nil || len(grants) == 0 {
 		return err
 	}
-	return &topology.Fault{
-		Code: "subscription_owner", Node: r.node, Hint: "as a superuser on " + r.node + ": " + strings.Join(grants, "; "),
-		Err: fmt.Errorf("role %q will own the subscriptions, but lacks the privileges to apply changes to tables that other roles own", link.Owner),
-	}
+	return codes.New("subscription_owner").On(r.node).
+		Remedyf("as a superuser on %s: %s", r.node, strings.Join(grants, "; ")).
+		Errorf("role %q will own the subscriptions, "+
+			"but lacks the privileges to apply changes to tables that other roles own", link.Owner)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/server/access"
 	"healer/internal/primary/ladder"
@@ -129,7 +130,8 @@ func (r *replacing) check(ctx context.Context) error {
 		return r.rowsLoadable(ctx)
 	}
 	if ladder.Begun(r.Observation, r.node) || r.Fill.UnlessMoved && r.applied(r.Observation) != r.applied(r.seen) {
-		return topology.Faultf(topology.Conflict, "not_parted", "the rebuild was cancelled, because replication to %s from %s has resumed; no action is needed", r.node, r.source)
+		return codes.New("not_parted").Conflict().Errorf("the rebuild was cancelled, "+
+			"because replication to %s from %s has resumed; no action is needed", r.node, r.source)
 	}
 	var outgoing []engine.Pair
 	for _, p := range r.peers {
@@ -148,10 +150,9 @@ func (r *replacing) sourceComplete(ctx context.Context) error {
 	if err != nil || !slices.ContainsFunc(marks, func(m mark.Schema) bool { return m.Peer == r.node }) {
 		return err
 	}
-	return &topology.Fault{
-		Code: "not_empty", Node: r.node, Hint: "run healer schema sync to see what stops that migration",
-		Err: fmt.Errorf("cannot rebuild this node yet: the primary %s has not finished applying a migration, and cannot receive this node's rows until it has; a rebuild would erase them", r.source),
-	}
+	return codes.New("not_empty").On(r.node).Remedy("run healer schema sync to see what stops that migration").
+		Errorf("cannot rebuild this node yet: the primary %s has not finished applying a migration, "+
+			"and cannot receive this node's rows until it has; a rebuild would erase them", r.source)
 }
 
 // applied is the node's progress for the source.
@@ -194,11 +195,10 @@ func (r *replacing) noLocalRows(ctx context.Context) error {
 }
 
 func (r *replacing) wouldLose(what string) error {
-	return &topology.Fault{
-		Code: "not_empty", Node: r.node, Err: errors.New("a rebuild would destroy " + what),
-		Hint: "fix the cause of the replication error on " + r.node + "; or back up the data that only this node has, " +
-			"and drop it there after SET healer.record_ddl = off",
-	}
+	return codes.New("not_empty").On(r.node).
+		Remedyf("fix the cause of the replication error on %s; or back up the data that only this node has, "+
+			"and drop it there after SET healer.record_ddl = off", r.node).
+		Errorf("a rebuild would destroy %s", what)
 }
 
 // othersStopped reports whether a node is being replaced, and the source's other subscribers do not follow it either. It asks once.

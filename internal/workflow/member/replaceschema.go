@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/server/access"
 	"healer/internal/sql/db"
 	"healer/internal/sql/schema"
@@ -114,7 +115,8 @@ func (r *replacing) replacement(ctx context.Context, d dump) ([]part, error) {
 		}
 	}
 	drop := part{sql: fmt.Sprintf(dropAllSQL, db.QuoteLiteral(string(db.TextArray(schemas)))), fault: func(err error) error {
-		return &topology.Fault{Code: "schema_unmade", Node: r.node, Err: errors.New("cannot drop the node's tables and other objects to replace them with those of " + r.source + ", so the transaction was rolled back: " + serverMessage(err))}
+		return codes.New("schema_unmade").On(r.node).Errorf("cannot drop the node's tables and other objects to "+
+			"replace them with those of %s, so the transaction was rolled back: %s", r.source, serverMessage(err))
 	}}
 	attached, err := r.stillAttached(ctx)
 	if err != nil {
@@ -173,5 +175,6 @@ func (r *replacing) schemaUnchanged(ctx context.Context) error {
 	if err != nil || now == r.loaded {
 		return err
 	}
-	return topology.Faultf(topology.Conflict, "schema_changed", "the rebuild of %[2]s must be repeated, because the schema of its source, %[1]s, changed after it was dumped", r.source, r.node)
+	return codes.New("schema_changed").Conflict().Errorf("the rebuild of %[2]s must be repeated, "+
+		"because the schema of its source, %[1]s, changed after it was dumped", r.source, r.node)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/data/sequences"
 	"healer/internal/data/server/access"
 	"healer/internal/mesh"
@@ -97,9 +98,8 @@ func (r *Restore) unfinished(err error) error {
 	if err == nil {
 		return nil
 	}
-	return Obstacles(err, &topology.Fault{
-		Code: restore.Code, Hint: "fix that error, and run the command again", Err: errors.New("the error above has stopped the restore half-way, and nodes may stay read-only until it is finished"),
-	})
+	return Obstacles(err, codes.New(restore.Code).Remedy("fix that error, and run the command again").
+		Errorf("the error above has stopped the restore half-way, and nodes may stay read-only until it is finished"))
 }
 
 func (r *Restore) say(format string, args ...any) { fmt.Fprintf(r.Say, format+"\n", args...) }

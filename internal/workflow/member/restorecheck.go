@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/codes"
 	"healer/internal/mesh"
 	"healer/internal/rules/restore"
 	"healer/internal/sql/schema"
@@ -86,7 +87,8 @@ func (r *Restore) check(ctx context.Context) error {
 
 func (r *Restore) checkNodes(context.Context) error {
 	if len(r.seen.Nodes) < 2 {
-		return r.refuse("no_source", "to use a restored server on its own, run healer detach", "the cluster has no other node to restore")
+		return codes.New("no_source").On(r.Node).Remedy("to use a restored server on its own, run healer detach").
+			Errorf("the cluster has no other node to restore")
 	}
 	for _, n := range r.seen.Nodes {
 		switch {
@@ -98,22 +100,19 @@ func (r *Restore) checkNodes(context.Context) error {
 		case n.Engine != "":
 			return engine.Unsupported(n.Engine, "be restored by Healer", "recreate the other nodes from "+r.Node+" with "+n.Engine)
 		case n.InRecovery && n.Name != r.Node:
-			return &topology.Fault{
-				Code: string(planner.InRecovery), Node: n.Name, Err: errors.New("the server is a standby (in recovery mode), so its data cannot be replaced"),
-				Hint: "promote it; or, if this is the server that you restored from the backup, run: healer node restore " + n.Name + " --dry-run",
-			}
+			return codes.New(string(planner.InRecovery)).On(n.Name).
+				Remedyf("promote it; or, if this is the server that you restored from the backup, run: "+
+					"healer node restore %s --dry-run", n.Name).
+				Errorf("the server is a standby (in recovery mode), so its data cannot be replaced")
 		}
 		for _, f := range n.Findings {
 			if f.Blocking && f.Code != string(planner.InRecovery) {
-				return &topology.Fault{Code: string(planner.NodeNotReady), Node: n.Name, Hint: f.Remedy, Err: fmt.Errorf("the restore cannot begin, because this node has a problem: %s (%s)", f.Detail, f.Code)}
+				return codes.New(string(planner.NodeNotReady)).On(n.Name).Remedy(f.Remedy).
+					Errorf("the restore cannot begin, because this node has a problem: %s (%s)", f.Detail, f.Code)
 			}
 		}
 	}
 	return mesh.New(r.Engine, r.Servers).Group(r.seen).UnknownProvider()
-}
-
-func (r *Restore) refuse(code, hint, why string) error {
-	return &topology.Fault{Code: code, Node: r.Node, Hint: hint, Err: errors.New(why)}
 }
 
 // recoverySQL selects what has happened to a server since it was restored. An origin's local_lsn is where its last commit is in this
@@ -134,23 +133,28 @@ func (r *Restore) checkRestored(ctx context.Context) error {
 	was, n := restore.Of(r.seen), r.source()
 	switch {
 	case is.Streams:
-		return r.refuse(code, again, "the server is a standby that streams from another server")
+		return codes.New(code).On(r.Node).Remedy(again).
+			Errorf("the server is a standby that streams from another server")
 	case is.Replays:
-		return r.refuse(code, "wait until its recovery has paused", "the server has not reached its recovery target yet")
+		return codes.New(code).On(r.Node).Remedy("wait until its recovery has paused").
+			Errorf("the server has not reached its recovery target yet")
 	case n.InRecovery, was.Node == r.Node:
 		return nil
 	case was.Unfinished():
-		return r.refuse(restore.Code, "healer node restore "+was.Node, "the restore from "+was.Node+" is not finished")
+		return codes.New(restore.Code).On(r.Node).Remedyf("healer node restore %s", was.Node).
+			Errorf("the restore from %s is not finished", was.Node)
 	case r.incomplete(r.Node):
-		return r.refuse(code, again, "the node's rebuild was not finished, so its tables are incomplete")
+		return codes.New(code).On(r.Node).Remedy(again).
+			Errorf("the node's rebuild was not finished, so its tables are incomplete")
 	case r.Force:
 		return nil
 	case !r.apart():
-		return r.refuse(code, again+"; or use --force to copy its current data to all nodes",
-			"the server is replicating with the other nodes: either it was not restored from a backup, or agents have already readmitted it")
+		return codes.New(code).On(r.Node).Remedyf("%s; or use --force to copy its current data to all nodes", again).
+			Errorf("the server is replicating with the other nodes: either it was not restored from a backup, " +
+				"or agents have already readmitted it")
 	case is.Received || r.seen.Barred(r.Node, topology.BarReadmit):
-		return r.refuse(code, again+"; or use --force to copy its current data to all nodes",
-			"the server has received changes from the other nodes since it was restored")
+		return codes.New(code).On(r.Node).Remedyf("%s; or use --force to copy its current data to all nodes", again).
+			Errorf("the server has received changes from the other nodes since it was restored")
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/rules/term"
 	"healer/internal/sql/schema"
 	"healer/postgres/engine"
@@ -53,10 +54,10 @@ func (r *Restore) save(ctx context.Context) error {
 	for _, node := range nodes {
 		file, err := r.dump(ctx, node)
 		if err != nil {
-			return &topology.Fault{
-				Code: "not_saved", Node: node, Err: fmt.Errorf("cannot dump the node's data before replacing it: %w", err),
-				Hint: "use --save-in to name a directory with enough free space; or back up the node yourself, and use --no-save",
-			}
+			return codes.New("not_saved").On(node).
+				Remedy("use --save-in to name a directory with enough free space; or back up the node yourself, "+
+					"and use --no-save").
+				Errorf("cannot dump the node's data before replacing it: %w", err)
 		}
 		r.say("%s: saved in %s", node, file)
 		r.result.Saved = append(r.result.Saved, SavedNode{node, file})

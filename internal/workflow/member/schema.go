@@ -2,9 +2,9 @@ package member
 
 import (
 	"context"
-	"errors"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
@@ -38,10 +38,10 @@ func (r *filling) schemaWork(ctx context.Context) (w schemaWork, err error) {
 	case err != nil || !w.tables && !w.indexes:
 		return w, err
 	case w.tables && (r.Fill.Prepared || len(there) > 0):
-		return w, &topology.Fault{
-			Code: "schema_missing", Node: r.node, Hint: "create the tables as they are on " + r.source + ", and run the command again",
-			Err: errors.New("cannot copy the data from " + r.source + ", because on " + r.node + " these tables do not exist: " + names(missing)),
-		}
+		return w, codes.New("schema_missing").On(r.node).
+			Remedyf("create the tables as they are on %s, and run the command again", r.source).
+			Errorf("cannot copy the data from %s, because on %s these tables do not exist: %s",
+				r.source, r.node, names(missing))
 	}
 	w.bin, err = findDump(ctx, r.Fill.Bin, r.state(r.source).Version/10000)
 	return w, err

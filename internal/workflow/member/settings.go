@@ -3,13 +3,12 @@ package member
 import (
 	"context"
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/postgres"
-	"healer/topology"
 )
 
 // setting is what ALTER DATABASE or ALTER ROLE has set for the sessions of the replicated database. pg_dump leaves these out.
@@ -125,7 +124,8 @@ func (r *filling) settingPart(s setting, database string, become bool) part {
 		if !postgres.Is(err, "42501") { // insufficient_privilege
 			hint = "make the setting valid on " + r.node + ", or reset it on " + r.source
 		}
-		return &topology.Fault{Code: "setting_refused", Node: r.node, Hint: hint, Err: fmt.Errorf("cannot copy the setting %s from %s: %s", s, r.source, serverMessage(err))}
+		return codes.New("setting_refused").On(r.node).Remedy(hint).
+			Errorf("cannot copy the setting %s from %s: %s", s, r.source, serverMessage(err))
 	}}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/server/access"
 	"healer/planner"
@@ -21,7 +22,8 @@ func (r *filling) foundEmpty(ctx context.Context) error {
 	if empty, err := r.Engine.Empty(ctx, r.node); empty || err != nil {
 		return err
 	}
-	return &topology.Fault{Class: topology.Conflict, Code: "not_empty", Node: r.node, Err: errors.New("the automatic rebuild of this empty node has stopped, because the database is no longer empty: check who has written to it, then use healer node rebuild")}
+	return codes.New("not_empty").On(r.node).Conflict().Errorf("the automatic rebuild of this empty node has " +
+		"stopped, because the database is no longer empty: check who has written to it, then use healer node rebuild")
 }
 
 // barFilled bars the node. In an unattended rebuild it first makes the node read-only, and then also records on the servers that

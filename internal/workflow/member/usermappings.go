@@ -2,15 +2,14 @@ package member
 
 import (
 	"context"
-	"fmt"
 	"regexp"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/sql/db"
 	"healer/postgres"
-	"healer/topology"
 )
 
 // pg_user_mappings shows a mapping's options only to its own role and to superusers. For any other role pg_dump
@@ -104,11 +103,9 @@ func (r *filling) hiddenMapping(m userMapping) error {
 	case m.Superuser:
 		hint = "drop the mapping on " + r.source + ", and create it again once " + r.node + " has been filled"
 	}
-	return &topology.Fault{
-		Code: "schema_unmade", Node: r.source, Hint: hint,
-		Err: fmt.Errorf("cannot copy the user mapping for %s on server %s to %s, "+
-			"because Healer's role may not read its options", m.User, m.Server, r.node),
-	}
+	return codes.New("schema_unmade").On(r.source).Remedy(hint).
+		Errorf("cannot copy the user mapping for %s on server %s to %s, because Healer's role may not read its options",
+			m.User, m.Server, r.node)
 }
 
 // schemaSession opens a session in which the scripts of the latest dump can run.

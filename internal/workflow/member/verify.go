@@ -7,11 +7,11 @@ import (
 	"slices"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/repair/repairs"
 	"healer/internal/data/repair/repairs/permit"
-	"healer/topology"
 )
 
 // verify compares all rows on all nodes after the copy, and repairs those of the node.
@@ -58,11 +58,11 @@ func (r *filling) verify(ctx context.Context) (res executor.Result, err error) {
 func (r *filling) diverged(peer string, rows []rowsync.Difference) error {
 	for _, d := range rows {
 		if differs(d, r.node, peer) {
-			return &topology.Fault{
-				Class: topology.Permanent, Code: "diverged", Node: r.node,
-				Hint: "run healer verify, or copy the data to " + r.node + " again: healer node rebuild " + r.node + " --wipe --dry-run",
-				Err:  fmt.Errorf("table %s: row %s is not the same on %s and %s", d.Table, cmp.Or(d.Row, fmt.Sprint(d.Key)), r.node, peer),
-			}
+			return codes.New("diverged").On(r.node).
+				Remedyf("run healer verify, or copy the data to %s again: healer node rebuild %s --wipe --dry-run",
+					r.node, r.node).
+				Errorf("table %s: row %s is not the same on %s and %s",
+					d.Table, cmp.Or(d.Row, fmt.Sprint(d.Key)), r.node, peer)
 		}
 	}
 	return nil

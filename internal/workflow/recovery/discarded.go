@@ -3,10 +3,10 @@ package recovery
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/mesh"
 	"healer/internal/sql/keyset"
@@ -57,10 +57,10 @@ func (r *Run) repairDiscarded(ctx context.Context, p planner.Plan, touched []*ke
 	if r.unrepaired != nil { // a row that stays missing makes Spock discard each further UPDATE
 		return transactions, repaired, nil //nolint:nilerr // the result of the step reports it
 	}
-	return transactions, repaired, &topology.Fault{
-		Class: topology.Transient, Code: "rows_differ", Hint: "on all nodes: ALTER SYSTEM SET spock.exception_behaviour = 'sub_disable'; SELECT pg_reload_conf()",
-		Err: fmt.Errorf("the recovery cannot finish, because Spock keeps discarding transactions that the surviving nodes replicate to each other (%d so far): change its exception behaviour", transactions),
-	}
+	return transactions, repaired, codes.New("rows_differ").Transient().
+		Remedy("on all nodes: ALTER SYSTEM SET spock.exception_behaviour = 'sub_disable'; SELECT pg_reload_conf()").
+		Errorf("the recovery cannot finish, because Spock keeps discarding transactions that the surviving nodes "+
+			"replicate to each other (%d so far): change its exception behaviour", transactions)
 }
 
 // compareDiscarded compares and repairs the rows of the discarded transactions. If a table is left, the transactions
@@ -81,8 +81,8 @@ func (r *Run) compareDiscarded(ctx context.Context, p planner.Plan, nodes []stri
 	case bad != "" && class == topology.Permanent:
 		err = r.postponeDiscarded(ctx, p, g, res)
 	case bad != "":
-		err = topology.Faultf(class, "rows_differ",
-			"cannot compare the rows changed by the transactions that Spock discarded on the surviving nodes: %s", bad)
+		err = codes.New("rows_differ").Class(class).Errorf("cannot compare the rows changed by the transactions that "+
+			"Spock discarded on the surviving nodes: %s", bad)
 	case len(res.Skipped) == 0:
 		err = subtables.Resolve(ctx, r.engine, found)
 	}

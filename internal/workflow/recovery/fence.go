@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/rules/term"
 	"healer/internal/workflow/step"
 	"healer/planner"
@@ -38,7 +39,9 @@ func (r *Run) applyFence(ctx context.Context, p planner.Plan, s planner.Step) (e
 	found, _ := r.toFence.LoadAndDelete(s.Node)
 	sub, checked := found.(topology.Subscription)
 	if !checked {
-		return executor.Result{}, topology.Faultf(topology.Transient, "not_observed", "internal error (please report it as a bug): cannot disable the subscription on %s, because its state was not read first", s.Node)
+		return executor.Result{}, codes.New("not_observed").Transient().
+			Errorf("internal error (please report it as a bug): cannot disable the subscription on %s, "+
+				"because its state was not read first", s.Node)
 	}
 	began := time.Now()
 	worker, err := r.engine.Drain(ctx, s.Node, sub, r.options.DrainLimit)

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/workflow/gap"
 	"healer/planner"
-	"healer/topology"
 )
 
 // checkPreparedXacts refuses a gap that begins or ends between a PREPARE TRANSACTION of the lost node and its commit. If only
@@ -34,12 +34,10 @@ func (r *Run) checkPreparedXacts(ctx context.Context, p planner.Plan, l *gap.Lag
 		return nil
 	}
 	remedies := append(there.by("COMMIT PREPARED", "or ROLLBACK PREPARED: follow what your application's transaction manager has decided for it"), here.by("ROLLBACK PREPARED", "the recovery then replays it if it was committed")...)
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "prepared_open", Node: l.Target,
-		Err: fmt.Errorf("the recovery of %[1]s cannot go on, because %[2]s and %[3]s do not hold the same open prepared transactions from it: transaction IDs %[4]q on %[2]s, and %[5]q on %[3]s",
-			p.Node, l.Source, l.Target, held[0].xids, held[1].xids),
-		Hint: strings.Join(remedies, "; "),
-	}
+	return codes.New("prepared_open").On(l.Target).Remedy(strings.Join(remedies, "; ")).
+		Errorf("the recovery of %[1]s cannot go on, because %[2]s and %[3]s do not hold the same open prepared "+
+			"transactions from it: transaction IDs %[4]q on %[2]s, and %[5]q on %[3]s",
+			p.Node, l.Source, l.Target, held[0].xids, held[1].xids)
 }
 
 // preparedOn are the lost node's prepared transactions on a survivor.

@@ -2,9 +2,9 @@ package recovery
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/planner"
 	"healer/topology"
@@ -28,13 +28,11 @@ func (r *Run) checkProgressCommitted(ctx context.Context, p planner.Plan, node s
 	if err != nil || proven {
 		return err
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "progress_unproven", Node: node,
-		Hint: "besides " + p.Node + ", another node is down, see healer status; start that one, because the replay was reading from it",
-		Err: fmt.Errorf("the replay of transactions from failed node %s was interrupted, and Healer cannot tell whether %s committed the last one (LSN %s); "+
-			"no other reachable node has that transaction",
-			p.Node, node, sub.Progress),
-	}
+	return codes.New("progress_unproven").On(node).
+		Remedyf("besides %s, another node is down, see healer status; start that one, "+
+			"because the replay was reading from it", p.Node).
+		Errorf("the replay of transactions from failed node %s was interrupted, and Healer cannot tell whether %s "+
+			"committed the last one (LSN %s); no other reachable node has that transaction", p.Node, node, sub.Progress)
 }
 
 // progressInDoubt reports whether an unfinished recovery has replayed transactions on the node that no other

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/subtables"
 	"healer/internal/workflow/gap"
@@ -132,5 +133,6 @@ func (r *Run) laggardOf(p planner.Plan, s planner.Step) (*gap.Laggard, error) {
 		l.Lane = pl
 		return l, nil
 	}
-	return nil, topology.Faultf(topology.Permanent, "lane_unknown", "internal error (please report it as a bug): cannot replay missing transactions on node %q, because the recovery plan lists none for it", s.Target)
+	return nil, codes.New("lane_unknown").Errorf("internal error (please report it as a bug): "+
+		"cannot replay missing transactions on node %q, because the recovery plan lists none for it", s.Target)
 }

@@ -2,13 +2,13 @@ package recovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
@@ -172,10 +172,9 @@ func noDeltaColumns(n topology.NodeState) error {
 	if i < 0 {
 		return nil
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "rows_uncovered", Node: n.Name, Hint: "reload the data of the lagging node from another surviving node",
-		Err: errors.New(n.Findings[i].Detail),
-	}
+	return codes.New("rows_uncovered").On(n.Name).
+		Remedy("reload the data of the lagging node from another surviving node").
+		Errorf("%s", n.Findings[i].Detail)
 }
 
 // checkTablesComparable checks that a comparison of rows can bring the lagging survivor (the target) up to date from another
@@ -200,11 +199,11 @@ func (r *Run) checkTablesComparable(ctx context.Context, p planner.Plan, l *gap.
 	if len(uncovered) == 0 {
 		return nil
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "rows_uncovered", Node: l.Target, Hint: "rebuild the node: healer node rebuild " + l.Target + " --dry-run",
-		Err: fmt.Errorf("%s has missed changes of failed node %s, and cannot copy them from %s, because these tables are not fully replicated between %[1]s and %[3]s: %[4]s",
-			l.Target, p.Node, l.Source, strings.Join(uncovered, ", ")),
-	}
+	return codes.New("rows_uncovered").On(l.Target).
+		Remedyf("rebuild the node: healer node rebuild %s --dry-run", l.Target).
+		Errorf("%s has missed changes of failed node %s, and cannot copy them from %s, because these tables are not "+
+			"fully replicated between %[1]s and %[3]s: %[4]s",
+			l.Target, p.Node, l.Source, strings.Join(uncovered, ", "))
 }
 
 // deletion returns the rule for recognising rows that the source lacks because the lost node deleted them: rows last written
@@ -264,10 +263,10 @@ func notEqual(p planner.Plan, l *gap.Laggard, report rowsync.Report) error {
 		return report.UndecidedRows("--origin " + p.Node)
 	}
 	bad, class := step.Differing(report)
-	return &topology.Fault{
-		Class: class, Code: "rows_differ", Node: l.Target,
-		Hint: "list them with healer verify --repair --dry-run --origin " + p.Node + ", and make them equal by hand " +
-			"as in docs/troubleshooting.md#changing-a-row-on-one-node; or healer node rebuild " + l.Target + " --dry-run",
-		Err: fmt.Errorf("some rows still differ between %s and %s, so the recovery of %s cannot finish: %s", l.Source, l.Target, p.Node, bad),
-	}
+	return codes.New("rows_differ").On(l.Target).Class(class).
+		Remedyf("list them with healer verify --repair --dry-run --origin %s, and make them equal by hand as in "+
+			"docs/troubleshooting.md#changing-a-row-on-one-node; or healer node rebuild %s --dry-run",
+			p.Node, l.Target).
+		Errorf("some rows still differ between %s and %s, so the recovery of %s cannot finish: %s",
+			l.Source, l.Target, p.Node, bad)
 }

@@ -2,13 +2,13 @@ package recovery
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/workflow/step"
 	"healer/planner"
 	"healer/postgres/engine"
@@ -48,7 +48,9 @@ func (r *Run) awaitCaughtUp(ctx context.Context, await func(context.Context, []e
 func (r *Run) anyLost(nodes []string) error {
 	for _, n := range r.Lost() {
 		if slices.Contains(nodes, n) {
-			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "the recovery was interrupted, because %s, which takes part in it, has been declared failed too; what was replayed is kept, and agents plan the recovery again", n)
+			return codes.New(executor.CodeNodeLost).Transient().
+				Errorf("the recovery was interrupted, because %s, which takes part in it, "+
+					"has been declared failed too; what was replayed is kept, and agents plan the recovery again", n)
 		}
 	}
 	return nil
@@ -74,12 +76,11 @@ func (r *Run) waitedForAll(node string) error {
 	if len(r.without) == 0 {
 		return nil
 	}
-	return &topology.Fault{
-		Class: topology.Transient, Code: executor.CodeNodeLost, Node: node,
-		Hint: "no action needed: the rows are compared again once replication from that node is disabled, or it turns out to be up",
-		Err: fmt.Errorf("the recovery is not finished, because %s was declared failed too while the missing transactions were being replayed; what was replayed is kept",
-			strings.Join(slices.Sorted(maps.Keys(r.without)), ", ")),
-	}
+	return codes.New(executor.CodeNodeLost).On(node).Transient().
+		Remedy("no action needed: the rows are compared again once replication from that node is disabled, "+
+			"or it turns out to be up").
+		Errorf("the recovery is not finished, because %s was declared failed too while the missing transactions were "+
+			"being replayed; what was replayed is kept", strings.Join(slices.Sorted(maps.Keys(r.without)), ", "))
 }
 
 // checkNoSurvivorSkipped refuses a comparison if a survivor that was dropped from a wait takes part in it or has turned out to
@@ -90,7 +91,9 @@ func (r *Run) checkNoSurvivorSkipped(p planner.Plan) error {
 	defer r.mu.Unlock()
 	for n := range r.without {
 		if slices.Contains(p.Survivors, n) || !slices.Contains(lost, n) {
-			return topology.Faultf(topology.Transient, executor.CodeNodeLost, "the recovery must start again, because a second node, %s, was declared failed while the missing transactions were being replayed; what was replayed is kept", n)
+			return codes.New(executor.CodeNodeLost).Transient().
+				Errorf("the recovery must start again, because a second node, %s, was declared failed while the "+
+					"missing transactions were being replayed; what was replayed is kept", n)
 		}
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync"
@@ -88,13 +89,11 @@ func (r *Run) atWatermark(ctx context.Context, p planner.Plan) error {
 			want = lane.To
 		}
 		if at < want || !lagged && at > want {
-			return &topology.Fault{
-				Class: topology.Permanent, Code: "off_watermark", Node: node,
-				Hint: "find and stop whatever changes replication origin " + sub.Origin + "; then compare the surviving nodes with healer verify, " +
-					"and rebuild this node if it lacks rows",
-				Err: fmt.Errorf("the recovery of %s cannot finish, because something other than Healer has moved this node's replication origin for it: "+
-					"it is at LSN %s, but should be at %s", p.Node, at, want),
-			}
+			return codes.New("off_watermark").On(node).
+				Remedyf("find and stop whatever changes replication origin %s; then compare the surviving nodes with "+
+					"healer verify, and rebuild this node if it lacks rows", sub.Origin).
+				Errorf("the recovery of %s cannot finish, because something other than Healer has moved this node's "+
+					"replication origin for it: it is at LSN %s, but should be at %s", p.Node, at, want)
 		}
 		return nil
 	})

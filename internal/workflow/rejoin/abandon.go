@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/mark"
@@ -82,9 +83,9 @@ func (r *Run) checkNothingDoneAhead(ctx context.Context, laggard topology.NodeSt
 		lsn, _ := strconv.ParseUint(hex, 16, 64) // a replay ignores a misspelled mark too
 		if done && topology.LSN(lsn) > sub.Progress {
 			// The run yields, so that the status goes on showing why the recovery has stopped.
-			return topology.Faultf(topology.Conflict, string(planner.RecoveryUnfinished),
-				"%s cannot rejoin until the recovery has replayed transaction %s: a part of it was run on %s by hand",
-				origin, topology.LSN(lsn), laggard.Name)
+			return codes.New(string(planner.RecoveryUnfinished)).Conflict().
+				Errorf("%s cannot rejoin until the recovery has replayed transaction %s: "+
+					"a part of it was run on %s by hand", origin, topology.LSN(lsn), laggard.Name)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/mesh"
@@ -71,7 +72,8 @@ const backlogLimit = time.Minute
 
 func awaitBacklogs(ctx context.Context, applied bykey.Barrier) error {
 	return mesh.Within(backlogLimit, applied, func(err error) error {
-		return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows cannot be compared until replication has caught up: %v", err)
+		return codes.New(string(planner.ComparisonWaits)).Conflict().
+			Errorf("rows cannot be compared until replication has caught up: %v", err)
 	})(ctx)
 }
 
@@ -92,7 +94,8 @@ func waitOnlyBarrier(g *mesh.Group) bykey.Barrier {
 		limited, cancel := context.WithTimeout(ctx, delayLimit)
 		defer cancel()
 		if err := g.Barrier(limited); err != nil && ctx.Err() == nil {
-			return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows cannot be compared until replication has caught up: %v", err)
+			return codes.New(string(planner.ComparisonWaits)).Conflict().
+				Errorf("rows cannot be compared until replication has caught up: %v", err)
 		}
 		return ctx.Err()
 	}

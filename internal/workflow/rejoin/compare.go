@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync"
@@ -65,7 +66,7 @@ func (r *Run) applyCompare(ctx context.Context, p planner.Plan, _ planner.Step) 
 		Figures: map[string]int64{executor.FigureCompared: found.Rows, executor.FigureRepaired: found.Repaired},
 	}
 	if err := step.StillCopying(found); err != nil { // that may take hours, and other plans must get their turn
-		return res, &topology.Fault{Class: topology.Conflict, Code: string(planner.ComparisonWaits), Err: err}
+		return res, codes.New(string(planner.ComparisonWaits)).Conflict().Wrap(err)
 	}
 	var unequal error
 	if !comparisonDone(found.Report, c.named) {
@@ -101,7 +102,9 @@ func (r *Run) comparison(ctx context.Context, p planner.Plan, nodes []string) (c
 	for _, n := range c.group.Nodes {
 		for _, f := range n.Fences {
 			if slices.Contains(nodes, f.Origin) { // since the plan was made. Its rejoin has to decide first what it has not sent
-				return c, topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "rows cannot be compared until failed node %[2]s has rejoined, because %[1]s does not replicate from it until then", n.Name, f.Origin)
+				return c, codes.New(string(planner.ComparisonWaits)).Conflict().
+					Errorf("rows cannot be compared until failed node %[2]s has rejoined, "+
+						"because %[1]s does not replicate from it until then", n.Name, f.Origin)
 			}
 		}
 	}
@@ -172,7 +175,7 @@ func (r *Run) checkCompared(ctx context.Context, nodes []string) error {
 		return err
 	}
 	if why := topology.WhyAhead(now); why != "" {
-		return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits), "%s", why)
+		return codes.New(string(planner.ComparisonWaits)).Conflict().Errorf("%s", why)
 	}
 	return nil
 }
@@ -183,9 +186,9 @@ func unequalRows(p planner.Plan, report rowsync.Report) error {
 		return report.UndecidedRows("")
 	}
 	bad, class := step.Differing(report)
-	return &topology.Fault{
-		Class: class, Code: "rows_differ", Node: p.Node,
-		Hint: "list them with healer verify --repair --dry-run, and make them equal by hand as in docs/troubleshooting.md#changing-a-row-on-one-node",
-		Err:  fmt.Errorf("some rows still differ between %s and the other nodes (%s): %s", p.Node, strings.Join(p.Survivors, ", "), bad),
-	}
+	return codes.New("rows_differ").On(p.Node).Class(class).
+		Remedy("list them with healer verify --repair --dry-run, "+
+			"and make them equal by hand as in docs/troubleshooting.md#changing-a-row-on-one-node").
+		Errorf("some rows still differ between %s and the other nodes (%s): %s",
+			p.Node, strings.Join(p.Survivors, ", "), bad)
 }

@@ -2,16 +2,15 @@ package rejoin
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/planner"
 	"healer/postgres"
-	"healer/topology"
 )
 
 // blockRecoveries locks out recoveries of the returned node on all its future readers until the run ends, and checks that none is
@@ -29,11 +28,10 @@ func (r *Run) blockRecoveries(ctx context.Context, p planner.Plan) error {
 			return err
 		}
 		if _, marked := n.GapOf(p.Node); marked && !abandons(p, node) {
-			return &topology.Fault{
-				Class: topology.Conflict, Code: string(planner.RecoveryUnfinished), Node: node,
-				Hint: "nothing to do: the agents finish the recovery first, and then the rejoin",
-				Err:  fmt.Errorf("%s cannot rejoin yet: %s missed the last transactions of %[1]s, and Healer is still replaying them there", p.Node, node),
-			}
+			return codes.New(string(planner.RecoveryUnfinished)).On(node).Conflict().
+				Remedy("nothing to do: the agents finish the recovery first, and then the rejoin").
+				Errorf("%s cannot rejoin yet: %s missed the last transactions of %[1]s, "+
+					"and Healer is still replaying them there", p.Node, node)
 		}
 	}
 	return nil

@@ -2,19 +2,15 @@ package rejoin
 
 import (
 	"context"
-	"fmt"
 	"regexp"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
 	"healer/internal/data/migration/journal"
 	"healer/postgres"
-	"healer/topology"
 )
-
-// codeMigrationLeftOut is the fault code when a deposed primary stays out of replication because of a migration that only it has.
-const codeMigrationLeftOut = "migration_left_out"
 
 // awaitMigration fails while these statements have left a schema change on the node that the source lacks. Once the subscriptions
 // to the node are enabled again, agents would copy that change from the catalogs, but without the rows that record it for the
@@ -32,7 +28,7 @@ func (t *tailAttempt) awaitMigration(ctx context.Context, statements []journal.R
 		schemas[node], err = catalog.Read(ctx, conn, nil)
 		postgres.Hangup(conn)
 		if err != nil {
-			return &topology.Fault{Class: topology.Transient, Code: postgres.CodeLocked, Node: node, Err: fmt.Errorf("read the schema: %w", err)}
+			return codes.New(postgres.CodeLocked).On(node).Transient().Errorf("read the schema: %w", err)
 		}
 	}
 	for _, d := range ddl.Differences(schemas) {
@@ -40,12 +36,11 @@ func (t *tailAttempt) awaitMigration(ctx context.Context, statements []journal.R
 		if at < 0 {
 			continue
 		}
-		return &topology.Fault{
-			Class: topology.Conflict, Code: codeMigrationLeftOut, Node: t.plan.Node,
-			Hint: fmt.Sprintf("run the migration again on %s, or undo it on %s after SET healer.record_ddl = off; %[2]s then rejoins by itself", t.source.Name, t.plan.Node),
-			Err: fmt.Errorf("%s ran a migration that no other node has received, so %s on %[1]s is not the same as on %[3]s; the change was: %s",
-				t.plan.Node, d.Object, t.source.Name, statements[at]),
-		}
+		return codes.New("migration_left_out").On(t.plan.Node).Conflict().
+			Remedyf("run the migration again on %s, or undo it on %s after SET healer.record_ddl = off; "+
+				"%[2]s then rejoins by itself", t.source.Name, t.plan.Node).
+			Errorf("%s ran a migration that no other node has received, so %s on %[1]s is not the same as on %[3]s; "+
+				"the change was: %s", t.plan.Node, d.Object, t.source.Name, statements[at])
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func TestMigrationInTheTailKeepsTheNodeFenced(t *testing.T) {
 	d.commits("n2", `insert into account values (99, 7)`)
 	d.reconnect()
 	_, err := d.run("n2", "n3")
-	if !postgres.Is(err, codeMigrationLeftOut) || !strings.Contains(err.Error(), "run the migration again on n2") {
+	if !postgres.Is(err, "migration_left_out") || !strings.Contains(err.Error(), "run the migration again on n2") {
 		t.Fatalf("the run ends with: %v", err)
 	}
 

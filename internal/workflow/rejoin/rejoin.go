@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/linkheal"
@@ -120,11 +121,10 @@ func (r *Run) applyIdentity(ctx context.Context, p planner.Plan, _ planner.Step)
 func checkSameFences(planned, now planner.Plan) error {
 	for _, reader := range now.Survivors {
 		if slices.Contains(planned.Readers, reader) && !slices.Contains(planned.Survivors, reader) {
-			return &topology.Fault{
-				Class: topology.Conflict, Code: string(planner.RecoveryUnfinished), Node: reader,
-				Hint: "nothing to do: the agents plan the rejoin again",
-				Err:  fmt.Errorf("the rejoin plan is out of date: a recovery has since disabled the subscription of %s to %s; the rejoin is planned anew", reader, planned.Node),
-			}
+			return codes.New(string(planner.RecoveryUnfinished)).On(reader).Conflict().
+				Remedy("nothing to do: the agents plan the rejoin again").
+				Errorf("the rejoin plan is out of date: a recovery has since disabled the subscription of %s to %s; "+
+					"the rejoin is planned anew", reader, planned.Node)
 		}
 	}
 	return nil
@@ -137,7 +137,7 @@ func refusalError(r *planner.Refusal) error {
 	if r.Wait {
 		class = topology.Conflict
 	}
-	return &topology.Fault{Class: class, Code: string(r.Reason), Node: r.Node, Hint: r.Remedy, Err: r}
+	return codes.New(string(r.Reason)).On(r.Node).Class(class).Remedy(r.Remedy).Wrap(r)
 }
 
 // checkUnfence reports the step as done if the fence mark, the server's record that Healer has disabled the subscription, is

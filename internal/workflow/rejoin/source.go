@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/repair/repairs"
 	"healer/internal/rules/term"
@@ -66,11 +67,10 @@ func noSource(obs topology.Observation, node string) error {
 	if len(down) == 0 {
 		down = deposed
 	}
-	fault := &topology.Fault{
-		Class: topology.Conflict, Code: string(planner.ComparisonWaits), Node: node,
-		Hint: "another node may have to rejoin first: see healer status",
-		Err:  fmt.Errorf("cannot rejoin %s yet: its rows must first be compared with an up-to-date node, and none is available", node),
-	}
+	fault := codes.New(string(planner.ComparisonWaits)).On(node).Conflict().
+		Remedy("another node may have to rejoin first: see healer status").
+		Errorf("cannot rejoin %s yet: its rows must first be compared with an up-to-date node, and none is available",
+			node)
 	if len(down) > 0 {
 		fault.Err = fmt.Errorf("%w: start %s", fault.Err, strings.Join(down, ", "))
 		fault.Hint = "to go on without the commits that only those nodes have: healer switchover --to " + node + " --force --dry-run"
@@ -116,8 +116,9 @@ func (r *Run) checkHasAll(ctx context.Context, source string, nodes []string) er
 			return err
 		}
 		if origin := lacksOf(from, n, now.Observation()); origin != "" {
-			return topology.Faultf(topology.Conflict, string(planner.ComparisonWaits),
-				"the rejoin waits until the recovery of %[2]s has finished, because it copies rows from %[1]s, which still lacks transactions of %[2]s that %[3]s has", source, origin, name)
+			return codes.New(string(planner.ComparisonWaits)).Conflict().
+				Errorf("the rejoin waits until the recovery of %[2]s has finished, because it copies rows from %[1]s, "+
+					"which still lacks transactions of %[2]s that %[3]s has", source, origin, name)
 		}
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/carry/tail"
 	"healer/internal/data/compare/conflict"
@@ -208,10 +209,9 @@ func (t *tailAttempt) process(ctx context.Context) (err error) {
 			return t.replaceMark(ctx, tailMark{Span: t.last().Span, undone: true})
 		}
 	}
-	return &topology.Fault{
-		Class: topology.Conflict, Code: string(planner.ComparisonWaits), Node: t.plan.Node, Hint: "end the sessions that write on " + t.plan.Node,
-		Err: fmt.Errorf("clients are still writing on %s, which is no longer the primary, so it cannot rejoin yet", t.plan.Node),
-	}
+	return codes.New(string(planner.ComparisonWaits)).On(t.plan.Node).Conflict().
+		Remedyf("end the sessions that write on %s", t.plan.Node).
+		Errorf("clients are still writing on %s, which is no longer the primary, so it cannot rejoin yet", t.plan.Node)
 }
 
 // closeToWriters ends the transactions that have written on the node, after making it read-only if only the primary may be written.

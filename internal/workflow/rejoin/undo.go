@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/tail"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
@@ -175,7 +176,8 @@ func (b *tailUndo) pass(ctx context.Context, w tail.Waiting) (left, err error) {
 }
 
 func (b *tailUndo) unsettled() error {
-	return topology.Faultf(topology.Transient, "unsettled", "clients change rows faster than they can be copied to the returned node %s; agents try again by themselves", b.plan.Node)
+	return codes.New("unsettled").Transient().Errorf("clients change rows faster than they can be copied to the "+
+		"returned node %s; agents try again by themselves", b.plan.Node)
 }
 
 // checkSource fails if the source's rows may no longer replace the node's.

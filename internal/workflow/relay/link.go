@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/carry/replay"
 	"healer/internal/sql/keyset"
@@ -62,7 +63,8 @@ func (r *Round) lockRelay(ctx context.Context, provider, subscriber string) (top
 	if err := r.locks.Take(ctx, r.Nodes, subscriber, func(conn *pgconn.PgConn) error {
 		got, err := conn.Exec(ctx, fmt.Sprintf("SELECT pg_catalog.pg_try_advisory_lock(%d)", topology.RelayLock(provider))).ReadAll()
 		if err == nil && string(got[0].Rows[0][0]) != "t" {
-			return topology.Faultf(topology.Conflict, "lock_held", "replication from %s to %s is broken, and another agent or command is already passing its changes through a third node", provider, subscriber)
+			return codes.New("lock_held").Conflict().Errorf("replication from %s to %s is broken, and another agent "+
+				"or command is already passing its changes through a third node", provider, subscriber)
 		}
 		return postgres.Wrap(subscriber, err)
 	}); err != nil {
@@ -145,7 +147,7 @@ func (l *relayed) unfit(why error) error {
 	if l.Renew {
 		hint = "recreate the slots and reconcile the rows: healer node readmit " + l.Target + " --dry-run"
 	}
-	return &topology.Fault{Class: topology.Permanent, Code: string(planner.NoRelay), Node: l.Source, Hint: hint, Err: why}
+	return codes.New(string(planner.NoRelay)).On(l.Source).Remedy(hint).Wrap(why)
 }
 
 // stop disables the subscription. If its apply worker has applied anything since the LSN that is recorded on the server for the
@@ -258,7 +260,8 @@ func (l *relayed) follow(ctx context.Context) error {
 	if back, _ := via.From(l.Target); err != nil || back.Worker != topology.WorkerNone { // it only lags
 		return err
 	}
-	return topology.Faultf(topology.Transient, string(planner.NoRelay), "replication from %s to %s is broken, and Healer cannot pass its changes through %s instead, because the subscription of %[3]s to %[2]s has stopped: "+
+	return codes.New(string(planner.NoRelay)).Transient().Errorf("replication from %s to %s is broken, and Healer "+
+		"cannot pass its changes through %s instead, because the subscription of %[3]s to %[2]s has stopped: "+
 		"repair that first (healer status shows the cause)", l.Provider, l.Target, l.Source)
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
@@ -162,7 +163,8 @@ func (r *Round) slotOf(ctx context.Context, sub topology.Subscription) (topology
 }
 
 func changed(provider, subscriber string) error {
-	return topology.Faultf(topology.Conflict, "link_changed", "link %s -> %s has changed since the plan was made; run the command again, or let the agents plan anew", provider, subscriber)
+	return codes.New("link_changed").Conflict().Errorf("link %s -> %s has changed since the plan was made; "+
+		"run the command again, or let the agents plan anew", provider, subscriber)
 }
 
 func saying(format string, args ...any) executor.Result {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/unique/unblock"
 	"healer/internal/sql/keyset"
@@ -67,7 +68,9 @@ func (r *Round) await(ctx context.Context, skip func(*relayed) bool) error {
 		return l != nil && skip(l)
 	}))
 	if err != nil && !linkheal.Undecided(err) {
-		return topology.Faultf(topology.Transient, executor.CodeDeadline, "cannot forward the changes of a broken subscription through a third node yet, because a working subscription lags (%v); agents try again by themselves", err)
+		return codes.New(executor.CodeDeadline).Transient().
+			Errorf("cannot forward the changes of a broken subscription through a third node yet, "+
+				"because a working subscription lags (%v); agents try again by themselves", err)
 	}
 	return err
 }
@@ -234,9 +237,9 @@ func (l *relayed) prove(ctx context.Context) error {
 	if err != nil || proven {
 		return postgres.Wrap(l.Target, err)
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "progress_unproven", Node: l.Target,
-		Hint: "start that third node, " + l.Source + ", whose WAL has the transaction; if it is gone for good, compare and repair this node's rows: healer node readmit " + l.Target + " --force --dry-run",
-		Err:  fmt.Errorf("an agent was interrupted while passing the changes of %s to this node through a third node, and Healer cannot tell whether the transaction at LSN %s was committed here", l.Provider, session.Progress()),
-	}
+	return codes.New("progress_unproven").On(l.Target).
+		Remedyf("start that third node, %s, whose WAL has the transaction; if it is gone for good, "+
+			"compare and repair this node's rows: healer node readmit %s --force --dry-run", l.Source, l.Target).
+		Errorf("an agent was interrupted while passing the changes of %s to this node through a third node, and "+
+			"Healer cannot tell whether the transaction at LSN %s was committed here", l.Provider, session.Progress())
 }

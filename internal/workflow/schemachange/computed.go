@@ -7,13 +7,13 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
 	"healer/internal/sql/db"
 	"healer/internal/sql/schema"
 	"healer/postgres/mark"
-	"healer/topology"
 )
 
 // computedColumn is a change after which a column's values on the target may differ from those on the origin.
@@ -90,10 +90,11 @@ func (r *Run) prepareMark(ctx context.Context, conn *pgconn.PgConn, node string,
 	c.backfill = c.backfill && sameKey // otherwise rely on the replicated UPDATEs
 	switch {
 	case c.filled() && !sameKey && db.IsTrue(got[0][2]):
-		return m, &topology.Fault{
-			Code: CodeRefused, Node: node, Err: fmt.Errorf("%s: cannot copy the column's values from %s, because the table has no primary or unique key by which to match the rows of both nodes", c, r.Work.Origin),
-			Hint: "make the change on " + node + " by hand, and copy the rows from " + r.Work.Origin + ": healer schema diff shows the statements",
-		}
+		return m, codes.New("schema_refused").On(node).
+			Remedyf("make the change on %s by hand, and copy the rows from %s: healer schema diff shows the statements",
+				node, r.Work.Origin).
+			Errorf("%s: cannot copy the column's values from %s, because the table has no primary or unique key by "+
+				"which to match the rows of both nodes", c, r.Work.Origin)
 	case c.filled() && !sameKey, len(tab.Keys) == 0, c.Op == ddl.Alter && column.GeneratedAlways: // a GENERATED ALWAYS column cannot have had a USING
 		return m, nil
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
 	"healer/internal/data/server/owner"
@@ -136,14 +137,6 @@ func (r *Run) runSeparately(ctx context.Context, node string, c ddl.Change) erro
 	return r.transact(ctx, node, func(conn *pgconn.PgConn) error { return r.runChecked(ctx, conn, node, []ddl.Change{c}) })
 }
 
-// The fault codes for statements that a node rejects.
-const (
-	// CodeRights: Healer's role may not SET ROLE to the owner.
-	CodeRights = "schema_rights"
-	// CodeRefused: any other reason.
-	CodeRefused = "schema_refused"
-)
-
 // refused turns a statement's error into a fault with a remedy, unless the error is transient.
 func refused(ctx context.Context, node, role string, conn *pgconn.PgConn, err error) error {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
@@ -151,18 +144,15 @@ func refused(ctx context.Context, node, role string, conn *pgconn.PgConn, err er
 		return postgres.Wrap(node, err)
 	}
 	if pg.Routine == "call_string_check_hook" && pg.Where == "" { // SET ROLE
-		return &topology.Fault{
-			Code: CodeRights, Node: node, Err: fmt.Errorf("Healer cannot run statements as %s, the owner of the object: %w", role, err), //nolint:staticcheck // a name
-			Hint: rightsRemedy(ctx, conn, node, role),
-		}
+		return codes.New("schema_rights").On(node).Remedy(rightsRemedy(ctx, conn, node, role)).
+			Errorf("Healer cannot run statements as %s, the owner of the object: %w", role, err)
 	}
 	if pg.Where != "" {
 		err = fmt.Errorf("%w, in %.500s", err, statementOf(pg.Where))
 	}
-	return &topology.Fault{
-		Code: CodeRefused, Node: node, Err: fmt.Errorf("as %s: %w", role, err),
-		Hint: "remove the cause, or make the change on " + node + " by hand: healer schema diff shows the statements",
-	}
+	return codes.New("schema_refused").On(node).
+		Remedyf("remove the cause, or make the change on %s by hand: healer schema diff shows the statements", node).
+		Errorf("as %s: %w", role, err)
 }
 
 // rightsRemedy never advises granting a role by which Healer could become a superuser. It ends the session's failed transaction.

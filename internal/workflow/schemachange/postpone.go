@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
@@ -49,5 +50,7 @@ func (r *Run) unlessPostponed(ctx context.Context, s planner.Step, do func(conte
 			return res, err
 		}
 	}
-	return executor.Result{}, topology.Faultf(topology.Conflict, "schema_changed", "a change of a column type, key or partition was postponed, because existing rows do not fit it yet: the migration's own UPDATEs may still be replicating; Healer tries again by itself")
+	return executor.Result{}, codes.New("schema_changed").Conflict().
+		Errorf("a change of a column type, key or partition was postponed, because existing rows do not fit it yet: " +
+			"the migration's own UPDATEs may still be replicating; Healer tries again by itself")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/replay"
 	"healer/internal/workflow/linkheal"
 	"healer/planner"
@@ -53,8 +54,8 @@ func (r *Run) checkNobodyReturned(now topology.Observation) error {
 	before, after := planner.World{Observation: r.nodes.Observation()}, planner.World{Observation: now}
 	for _, node := range r.Config.Names() {
 		if before.Fenced(node) && !after.Fenced(node) {
-			return topology.Faultf(topology.Conflict, "schema_changed",
-				"%s has rejoined during the schema change; agents continue with that node by themselves", node)
+			return codes.New("schema_changed").Conflict().
+				Errorf("%s has rejoined during the schema change; agents continue with that node by themselves", node)
 		}
 	}
 	return nil

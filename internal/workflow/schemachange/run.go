@@ -23,6 +23,7 @@ import (
 
 	"healer/config"
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
@@ -106,7 +107,8 @@ func (r *Run) lock(ctx context.Context) error {
 		err := r.locks.Take(ctx, r.nodes, node, func(conn *pgconn.PgConn) error {
 			got, err := db.Query(ctx, conn, `SELECT pg_try_advisory_lock(`+db.SchemaLock+`)`)
 			if err == nil && !db.IsTrue(got[0][0]) {
-				return topology.Faultf(topology.Conflict, "lock_held", "another Healer run is already changing the schema of %s", node)
+				return codes.New("lock_held").Conflict().
+					Errorf("another Healer run is already changing the schema of %s", node)
 			}
 			return postgres.Wrap(node, err)
 		})
@@ -129,7 +131,8 @@ func (r *Run) checkOriginUnchanged(ctx context.Context) error {
 }
 
 func (r *Run) originChanged() error {
-	return topology.Faultf(topology.Conflict, "schema_changed", "the schema of %s changed again while its earlier change was being copied to the other nodes; agents continue from the new schema by themselves", r.Work.Origin)
+	return codes.New("schema_changed").Conflict().Errorf("the schema of %s changed again while its earlier change was "+
+		"being copied to the other nodes; agents continue from the new schema by themselves", r.Work.Origin)
 }
 
 // busyWithin is how long a read of a schema waits for the locks of a migration.
@@ -154,7 +157,9 @@ func Read(ctx context.Context, s *postgres.Server, local []string, earlier *cata
 		case !errors.Is(err, catalog.ErrBusy):
 			return nil, postgres.Wrap(s.Name(), err)
 		case time.Now().After(limit) || postgres.Pause(ctx, lockWait) != nil:
-			return nil, &topology.Fault{Class: topology.Transient, Code: postgres.CodeLocked, Node: s.Name(), Hint: "wait until that transaction has ended", Err: err}
+			return nil, codes.New(postgres.CodeLocked).On(s.Name()).Transient().
+				Remedy("wait until that transaction has ended").
+				Wrap(err)
 		}
 	}
 }
@@ -175,7 +180,8 @@ func (r *Run) remainingWork(ctx context.Context, node string) (agreed.TargetWork
 		return l, err
 	}
 	if now.Database != l.Target.Now.Database {
-		return l, topology.Faultf(topology.Conflict, "schema_changed", "cannot apply the schema change: the database on %s is no longer the one for which it was planned (it was recreated, or the server was replaced)", node)
+		return l, codes.New("schema_changed").Conflict().Errorf("cannot apply the schema change: the database on %s "+
+			"is no longer the one for which it was planned (it was recreated, or the server was replaced)", node)
 	}
 	r.mu.Lock()
 	r.reached[node] = now

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
 	"healer/internal/sql/db"
@@ -35,12 +36,13 @@ func (r *Run) refuseSwaps(ctx context.Context, node string, changes []ddl.Change
 		case err != nil:
 			return err
 		case filled:
-			return &topology.Fault{
-				Code: CodeManual, Node: node,
-				Err: fmt.Errorf("%s has replaced table %s with a new table that already has rows; Healer does not make the same swap on %s automatically, because clients would see it empty until its rows are copied", r.Work.Origin, name, node),
-				Hint: "keep clients of this table away from the nodes that do not have the new table, then make the swap with healer schema sync; " +
-					"next time, fill the new table in one deployment and swap the names in another",
-			}
+			return codes.New(CodeManual).On(node).
+				Remedy("keep clients of this table away from the nodes that do not have the new table, then make the "+
+					"swap with healer schema sync; next time, "+
+					"fill the new table in one deployment and swap the names in another").
+				Errorf("%s has replaced table %s with a new table that already has rows; Healer does not make the "+
+					"same swap on %s automatically, because clients would see it empty until its rows are copied",
+					r.Work.Origin, name, node)
 		}
 	}
 	return nil

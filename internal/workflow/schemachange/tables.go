@@ -11,6 +11,7 @@ import (
 
 	"healer/config"
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/migration/agreed"
 	"healer/internal/data/migration/catalog"
@@ -102,19 +103,21 @@ func (r *Run) copyTables(ctx context.Context, beforeDrops bool) (executor.Result
 
 // stillDiffer quotes the first error of the copy. If a node has raised that, it names the node, so that no other is rebuilt.
 func stillDiffer(tables string, report rowsync.Report) error {
-	f := &topology.Fault{Class: topology.Transient, Code: topology.FindingUnreceived, Hint: "healer link refresh --dry-run shows the rows"}
+	var node string
 	table := slices.IndexFunc(report.Tables, func(t rowsync.Table) bool { return t.Problem != "" })
 	row := slices.IndexFunc(report.Differences, func(d rowsync.Difference) bool { return d.Problem != "" })
 	switch {
 	case table >= 0:
 		t := report.Tables[table]
-		tables, f.Node = t.Table+": "+t.Problem, t.ProblemOn
+		tables, node = t.Table+": "+t.Problem, t.ProblemOn
 	case row >= 0:
 		d := report.Differences[row]
-		tables, f.Node = d.Table+": "+d.Problem, d.ProblemOn
+		tables, node = d.Table+": "+d.Problem, d.ProblemOn
 	}
-	f.Err = fmt.Errorf("tables that were added to replication have been copied between the nodes, but rows of the new tables still differ: %s", tables)
-	return f
+	return codes.New(topology.FindingUnreceived).On(node).Transient().
+		Remedy("healer link refresh --dry-run shows the rows").
+		Errorf("tables that were added to replication have been copied between the nodes, "+
+			"but rows of the new tables still differ: %s", tables)
 }
 
 // awaitsDrop reports whether a link's provider still has a table that its subscriber has dropped. PostgreSQL refuses to refresh
@@ -141,10 +144,14 @@ func (r *Run) publish(ctx context.Context, nodes []topology.NodeState, tables []
 			sub, reads := to.From(from.Name)
 			_, unknown := to.UnknownTo(from.Name)
 			if unknown {
-				return topology.Faultf(topology.Conflict, topology.FindingLinkDisabled, "cannot replicate new tables to %s until Healer has found out which of its subscriptions reads from %s: see healer status", to.Name, from.Name)
+				return codes.New(topology.FindingLinkDisabled).Conflict().
+					Errorf("cannot replicate new tables to %s until Healer has found out which of its subscriptions "+
+						"reads from %s: see healer status", to.Name, from.Name)
 			}
 			if reads && !sub.Enabled {
-				return topology.Faultf(topology.Conflict, topology.FindingLinkDisabled, "cannot replicate new tables to %s while its subscription to %s is disabled: healer status says why it is", to.Name, from.Name)
+				return codes.New(topology.FindingLinkDisabled).Conflict().
+					Errorf("cannot replicate new tables to %s while its subscription to %s is disabled: "+
+						"healer status says why it is", to.Name, from.Name)
 			}
 			if !reads {
 				continue
@@ -188,10 +195,10 @@ func (r *Run) publishOn(ctx context.Context, node string, publications, tables [
 	return r.transact(ctx, node, func(conn *pgconn.PgConn) error {
 		for _, sql := range all {
 			if err := postgres.Wrap(node, conn.Exec(ctx, sql).Close()); postgres.Is(err, "42501") {
-				return &topology.Fault{
-					Code: CodeRights, Node: node, Err: fmt.Errorf("a new table cannot be published: %w", errors.Unwrap(err)),
-					Hint: "run this as a superuser on " + node + ": " + sql + "; to avoid it in future, make the owner of the tables the owner of the publication",
-				}
+				return codes.New("schema_rights").On(node).
+					Remedyf("run this as a superuser on %s: %s; to avoid it in future, "+
+						"make the owner of the tables the owner of the publication", node, sql).
+					Errorf("a new table cannot be published: %w", errors.Unwrap(err))
 			} else if err != nil {
 				return err
 			}

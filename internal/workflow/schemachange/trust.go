@@ -2,21 +2,17 @@ package schemachange
 
 import (
 	"context"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
 	"healer/internal/data/server/owner"
-	"healer/topology"
 )
-
-// CodeUntrusted is the code of the fault for a change that would give a role Healer's rights on a node.
-const CodeUntrusted = "schema_untrusted"
 
 // runChecked is asOwners for changes that may install code on a node. Comparisons, repairs and replays would run such code with
 // Healer's privileges, so runChecked returns an error if any appears, and the transaction must then not commit. The check uses
@@ -48,11 +44,11 @@ func (r *Run) runChecked(ctx context.Context, conn *pgconn.PgConn, node string, 
 }
 
 func untrusted(node string, code owner.Code) error {
-	return &topology.Fault{
-		Code: CodeUntrusted, Node: node,
-		Err:  fmt.Errorf("the schema change is refused, because it could give Healer's privileges to role %s: table %s uses %s, which that role can change and Healer would execute", code.Role, code.Table, code.What),
-		Hint: fmt.Sprintf("if you trust the role, add %q to schema.trust in the configuration file; or make the change by hand: healer schema diff shows the statements", code.Role),
-	}
+	return codes.New("schema_untrusted").On(node).
+		Remedyf("if you trust the role, add %q to schema.trust in the configuration file; or make the change by hand: "+
+			"healer schema diff shows the statements", code.Role).
+		Errorf("the schema change is refused, because it could give Healer's privileges to role %s: table %s uses %s, "+
+			"which that role can change and Healer would execute", code.Role, code.Table, code.What)
 }
 
 const identifier = `(?:"(?:[^"]|"")+"|\w+)`
@@ -68,7 +64,9 @@ func (r *Run) tryIndexOnEmptyCopy(ctx context.Context, node string, c ddl.Change
 			create, qualified, table, rest := m[1], m[2], m[3], m[4]
 			trial.SQL = append(trial.SQL, "CREATE TEMPORARY TABLE "+table+" (LIKE "+qualified+") ON COMMIT DROP", create+" ON pg_temp."+table+rest)
 		} else if !strings.HasPrefix(sql, "DROP INDEX ") {
-			return topology.Faultf(topology.Permanent, CodeRefused, "%s: Healer does not run this index statement, because it cannot check that it calls no function of an untrusted role; review it, and run it as the table's owner: %s", node, sql)
+			return codes.New("schema_refused").
+				Errorf("%s: Healer does not run this index statement, because it cannot check that it calls no "+
+					"function of an untrusted role; review it, and run it as the table's owner: %s", node, sql)
 		}
 	}
 	if len(trial.SQL) == 0 {

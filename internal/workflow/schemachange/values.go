@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/sql/db"
@@ -77,7 +78,9 @@ func (r *Run) openGap(ctx context.Context) error {
 			}
 		}
 		if len(positions) > 1 {
-			return topology.Faultf(topology.Conflict, "gap_open", "the migration must wait for the recovery of %s: Healer can copy the values of its new columns only after all nodes have the last transactions of %[1]s", absent)
+			return codes.New("gap_open").Conflict().
+				Errorf("the migration must wait for the recovery of %s: Healer can copy the values of its new columns "+
+					"only after all nodes have the last transactions of %[1]s", absent)
 		}
 	}
 	return nil

@@ -2,14 +2,13 @@ package step
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
@@ -128,10 +127,8 @@ func (r *Nodes) Subscription(node, provider string) (topology.NodeState, topolog
 func (r *Nodes) Observed(node string) (topology.NodeState, error) {
 	n, ok := r.Observation().Node(node)
 	if !ok || !n.Reachable {
-		return n, &topology.Fault{
-			Class: topology.Transient, Code: "not_observed", Node: node,
-			Err: errors.New("the node did not answer Healer's last status query: check that its server is running and reachable"),
-		}
+		return n, codes.New("not_observed").On(node).Transient().
+			Errorf("the node did not answer Healer's last status query: check that its server is running and reachable")
 	}
 	return n, nil
 }
@@ -168,10 +165,9 @@ func (r *Nodes) Observe(ctx context.Context, node string) (topology.NodeState, e
 		return n, err
 	}
 	if !n.Reachable {
-		return n, &topology.Fault{
-			Class: topology.Transient, Code: "node_unreachable", Node: node,
-			Hint: "check that the server runs and can be reached", Err: errors.New(n.Problem),
-		}
+		return n, codes.New("node_unreachable").On(node).Transient().
+			Remedy("check that the server runs and can be reached").
+			Errorf("%s", n.Problem)
 	}
 	return n, nil
 }
@@ -180,11 +176,9 @@ func (r *Nodes) Observe(ctx context.Context, node string) (topology.NodeState, e
 func SubscriptionTo(n topology.NodeState, provider string) (topology.Subscription, error) {
 	sub, ok := n.From(provider)
 	if !ok {
-		return sub, &topology.Fault{
-			Class: topology.Permanent, Code: "no_subscription", Node: n.Name,
-			Hint: "healer status lists the subscriptions that Healer knows",
-			Err:  fmt.Errorf("%s has no subscription to %s", n.Name, provider),
-		}
+		return sub, codes.New("no_subscription").On(n.Name).
+			Remedy("healer status lists the subscriptions that Healer knows").
+			Errorf("%s has no subscription to %s", n.Name, provider)
 	}
 	return sub, nil
 }
@@ -206,7 +200,7 @@ func (r *Nodes) Session(ctx context.Context, node string) (*pgconn.PgConn, error
 func (r *Nodes) Server(node string) (Server, error) {
 	s, ok := r.Servers[node]
 	if !ok {
-		return nil, topology.Faultf(topology.Permanent, "node_unknown", "node %q is not in the configuration file", node)
+		return nil, codes.New("node_unknown").Errorf("node %q is not in the configuration file", node)
 	}
 	return s, nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/repair/repairs/permit"
 	"healer/internal/data/unique/unblock"
@@ -174,10 +175,9 @@ func (f *Wait) untilStopped(ctx context.Context, pairs []engine.Pair, since time
 	if f.options.GiveUp != nil {
 		defer Watch(watched, f.options.GiveUp, f.r.engine.Lacking, func(why *planner.Refusal) {
 			if why != nil && why.Reason == planner.ApplyFails {
-				interrupt(&topology.Fault{
-					Class: topology.Permanent, Code: string(why.Reason), Node: why.Node,
-					Hint: why.Remedy + "; then run the command again", Err: errors.New(why.Why),
-				})
+				interrupt(codes.New(string(why.Reason)).On(why.Node).
+					Remedyf("%s; then run the command again", why.Remedy).
+					Errorf("%s", why.Why))
 			}
 		})()
 	}

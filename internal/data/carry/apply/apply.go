@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/repair/integrity"
 	"healer/internal/data/server/wal"
 	"healer/internal/sql/db"
@@ -391,8 +392,6 @@ func rejectionRemedy(pg *pgconn.PgError) string {
 }
 
 func (a *applier) fault(code, hint string, b *Table, lsn topology.LSN, err error) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: code, Node: a.s.Target.Node, Hint: hint,
-		Err: fmt.Errorf("cannot replay transaction %s of %s, table %s: %w", lsn, a.s.Target.Origin, b.Tab.Name, err),
-	}
+	return codes.New(code).On(a.s.Target.Node).Remedy(hint).
+		Errorf("cannot replay transaction %s of %s, table %s: %w", lsn, a.s.Target.Origin, b.Tab.Name, err)
 }

@@ -2,17 +2,16 @@ package apply
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/repair/integrity"
 	"healer/internal/data/server/wal"
 	"healer/internal/sql/schema"
 	"healer/postgres"
-	"healer/topology"
 )
 
 // Changes are applied without checking foreign keys, as an apply worker does. But where an apply worker would stop at a
@@ -182,11 +181,11 @@ func withChecks(ops []op) []op {
 
 // referenced returns the Fault for a change that would replace a row with children. live is set if the origin is alive.
 func (s *Session) referenced(o op, why error, live bool) error {
-	fault := &topology.Fault{
-		Class: topology.Permanent, Code: "duplicate_undecided", Node: s.Target.Node,
-		Hint: "on " + s.Target.Node + ", give the existing row another key or unique value, or make the rows that reference it point to another row",
-		Err:  fmt.Errorf("transaction %s of %s writes a duplicate of an existing row, which cannot be replaced because other rows reference it by foreign key: %s", o.lsn, s.Target.Origin, integrity.WithoutRemedy(why)),
-	}
+	fault := codes.New("duplicate_undecided").On(s.Target.Node).
+		Remedyf("on %s, give the existing row another key or unique value, "+
+			"or make the rows that reference it point to another row", s.Target.Node).
+		Errorf("transaction %s of %s writes a duplicate of an existing row, which cannot be replaced because other "+
+			"rows reference it by foreign key: %s", o.lsn, s.Target.Origin, integrity.WithoutRemedy(why))
 	if !live {
 		fault.Code, fault.Hint = "constraint_violated", fault.Hint+", then run the recovery again"
 	}

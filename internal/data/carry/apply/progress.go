@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"healer/internal/codes"
 	"healer/internal/sql/db"
 	"healer/topology"
 )
@@ -73,12 +74,12 @@ func (s *Session) unproven(ctx context.Context) error {
 	if !db.IsTrue(got[0][0]) {
 		return nil
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "progress_unproven", Node: s.Target.Node,
-		Err: fmt.Errorf("a recovery was interrupted, and Healer cannot tell whether it had committed transaction %s of %s on this node, because more than %d transactions have been committed since",
-			s.progress, s.Target.Origin, doubtRange),
-		Hint: "if the node from which it was replayed is down, start it, and the recovery goes on; otherwise compare the surviving nodes with healer verify --between NODE,NODE, and rebuild the one that is behind",
-	}
+	return codes.New("progress_unproven").On(s.Target.Node).
+		Remedy("if the node from which it was replayed is down, start it, and the recovery goes on; otherwise "+
+			"compare the surviving nodes with healer verify --between NODE,NODE, and rebuild the one that is behind").
+		Errorf("a recovery was interrupted, and Healer cannot tell whether it had committed transaction %s of %s on "+
+			"this node, because more than %d transactions have been committed since",
+			s.progress, s.Target.Origin, doubtRange)
 }
 
 // Proven reports whether the target alone can prove that it has the transaction at its progress. It can if no transaction has

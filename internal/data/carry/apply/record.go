@@ -10,9 +10,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/server/wal"
 	"healer/internal/sql/schema"
-	"healer/topology"
 )
 
 // Record applies the schema change that a row of the DDL journal describes, after all preceding changes and in the same
@@ -72,9 +72,8 @@ func (a *applier) explainRecord(err error, hint string) error {
 	if !refused || len(pg.Code) != 5 || pg.Code == "55P03" || slices.Contains([]string{"08", "40", "53", "57"}, pg.Code[:2]) {
 		return a.s.wrap(fmt.Errorf("transaction %s: %w", a.lsn, err))
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "change_rejected", Node: a.s.Target.Node,
-		Hint: strings.TrimSpace("on " + a.s.Target.Node + ", create the object that this DDL needs, or correct the rows on which it fails. " + cmp.Or(hint, pg.Hint)),
-		Err:  fmt.Errorf("cannot run the DDL in transaction %s of %s: %w", a.lsn, a.s.Target.Origin, err),
-	}
+	return codes.New("change_rejected").On(a.s.Target.Node).
+		Remedy(strings.TrimSpace("on "+a.s.Target.Node+", create the object that this DDL needs, "+
+			"or correct the rows on which it fails. "+cmp.Or(hint, pg.Hint))).
+		Errorf("cannot run the DDL in transaction %s of %s: %w", a.lsn, a.s.Target.Origin, err)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/sql/db"
 	"healer/internal/sql/keyset"
 	"healer/topology"
@@ -53,11 +54,10 @@ func (a *applier) refusalFault(ctx context.Context, e *refusedError) error {
 }
 
 func (a *applier) refusedCommit(o op, pg *pgconn.PgError) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "constraint_violated", Node: a.s.Target.Node,
-		Hint: "correct the data that violates constraint " + pg.ConstraintName + " on " + a.s.Target.Node + " only (docs/troubleshooting.md#changing-a-row-on-one-node), " +
-			"then run the recovery again",
-		Err: fmt.Errorf("transaction %s of %s, table %s.%s: COMMIT failed: %w: %s",
-			o.lsn, a.s.Target.Origin, pg.SchemaName, pg.TableName, pg, pg.Detail),
-	}
+	return codes.New("constraint_violated").On(a.s.Target.Node).
+		Remedyf("correct the data that violates constraint %s on %s only "+
+			"(docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
+			pg.ConstraintName, a.s.Target.Node).
+		Errorf("transaction %s of %s, table %s.%s: COMMIT failed: %w: %s",
+			o.lsn, a.s.Target.Origin, pg.SchemaName, pg.TableName, pg, pg.Detail)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
 	"healer/internal/data/repair/gate"
@@ -232,20 +233,18 @@ func (s *Session) originFault(err error) error {
 	case errors.As(err, &pg) && pg.Code == "55006": // object_in_use
 		return lockHeld(s.Target.Node, err)
 	case errors.As(err, &pg) && pg.Code == "42704": // undefined_object
-		return &topology.Fault{
-			Class: topology.Permanent, Code: "origin_missing", Node: s.Target.Node, Err: err,
-			Hint: "the subscription to " + s.Target.Origin + " was dropped: rebuild the node",
-		}
+		return codes.New("origin_missing").On(s.Target.Node).
+			Remedyf("the subscription to %s was dropped: rebuild the node", s.Target.Origin).
+			Wrap(err)
 	default:
 		return s.wrap(err)
 	}
 }
 
 func lockHeld(node string, err error) error {
-	return &topology.Fault{
-		Class: topology.Conflict, Code: "lock_held", Node: node, Err: err,
-		Hint: "that session continues the work; check again with healer status",
-	}
+	return codes.New("lock_held").On(node).Conflict().
+		Remedy("that session continues the work; check again with healer status").
+		Wrap(err)
 }
 
 func progressSQL(flush bool) string {
@@ -325,12 +324,9 @@ COMMIT;
 		return err
 	}
 	if got < watermark {
-		return &topology.Fault{
-			Class: topology.Permanent, Code: "progress_short", Node: s.Target.Node,
-			Hint: "compare the surviving nodes with healer verify --between NODE,NODE, and rebuild the one that is behind",
-			Err: fmt.Errorf("the replay ended early, so this node may lack transactions of %s: it has applied them only up to LSN %s, and should have reached %s",
-				s.Target.Origin, got, watermark),
-		}
+		return codes.New("progress_short").On(s.Target.Node).
+			Errorf("the replay ended early, so this node may lack transactions of %s: "+
+				"it has applied them only up to LSN %s, and should have reached %s", s.Target.Origin, got, watermark)
 	}
 	s.progress = got
 	return nil

@@ -2,16 +2,15 @@ package apply
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/server/wal"
 	"healer/internal/sql/keyset"
 	"healer/internal/sql/schema"
-	"healer/topology"
 )
 
 // refuseSharedNumbers stops the replay, as an apply worker would, at an INSERT that hits a different row with the same
@@ -40,10 +39,9 @@ func (a *applier) refuseSharedNumbers(ctx context.Context, b *Table, ops []*op, 
 		// Only the first change to the key counts: an earlier one has either deleted the row or hit it already.
 		if shared && l.op == ops[slices.IndexFunc(ops, func(o *op) bool { return slices.Equal(o.key, l.key) })] {
 			node := a.s.Target.Node
-			return &topology.Fault{
-				Class: topology.Permanent, Code: "duplicate_undecided", Node: node, Hint: conflict.RenumberOn(node),
-				Err: fmt.Errorf("the recovery has stopped, because two nodes have used key (%s) of table %s for different rows: %w", strings.Join(l.key, ", "), b.Tab.Name, n),
-			}
+			return codes.New("duplicate_undecided").On(node).Remedy(conflict.RenumberOn(node)).
+				Errorf("the recovery has stopped, because two nodes have used key (%s) of table %s for "+
+					"different rows: %w", strings.Join(l.key, ", "), b.Tab.Name, n)
 		}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/carry/replay"
 	"healer/internal/data/carry/store"
@@ -41,10 +42,10 @@ func (s *Stores) applyAll(ctx context.Context, sub topology.Subscription, target
 		all.Conflicts += applied.Conflicts
 		switch {
 		case errors.Is(err, store.ErrDamaged):
-			unread = &topology.Fault{
-				Class: topology.Permanent, Code: "store_failed", Err: err,
-				Hint: "start " + sub.Provider + " again; to continue without the commits that were stored: healer switchover --to " + s.Node + " --force --dry-run",
-			}
+			unread = codes.New("store_failed").
+				Remedyf("start %s again; to continue without the commits that were stored: "+
+					"healer switchover --to %s --force --dry-run", sub.Provider, s.Node).
+				Wrap(err)
 		case err != nil:
 			return all, postgres.Wrap(s.Node, s.explain(err))
 		}

@@ -3,10 +3,10 @@ package receiver
 import (
 	"context"
 	"encoding/binary"
-	"fmt"
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/data/migration/journal"
 	"healer/internal/data/server/wal"
 	"healer/internal/sql/schema"
@@ -196,9 +196,7 @@ func (r *reception) awaitSubscription(ctx context.Context, end topology.LSN, dou
 			return 0, err
 		}
 	}
-	return 0, &topology.Fault{
-		Class: topology.Transient, Code: "store_failed",
-		Err:  fmt.Errorf("the agent confirms no commit until %s has applied the one at %s: %s", r.Node, end, doubt),
-		Hint: "if the link has stopped, healer schema diff shows what " + r.Node + " lacks",
-	}
+	return 0, codes.New("store_failed").Transient().
+		Remedyf("if the link has stopped, healer schema diff shows what %s lacks", r.Node).
+		Errorf("the agent confirms no commit until %s has applied the one at %s: %s", r.Node, end, doubt)
 }

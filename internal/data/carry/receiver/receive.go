@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/store"
 	"healer/internal/data/server/wal"
 	"healer/internal/rules/term"
@@ -62,7 +63,7 @@ func (s *Stores) Receive(ctx context.Context, sub topology.Subscription) error {
 
 func (r *reception) start(ctx context.Context, conn *pgconn.PgConn) (err error) {
 	if _, err := r.Engine.Replayable(ctx, r.Node, r.sub); err != nil {
-		return &topology.Fault{Class: topology.Transient, Code: "store_failed", Err: err}
+		return codes.New("store_failed").Transient().Wrap(err)
 	}
 	if n, err := r.readNode(ctx); err != nil || !n.follows(r.sub) {
 		return cmp.Or(err, r.unfollowed())
@@ -101,11 +102,11 @@ func (r *reception) copySlot(ctx context.Context, conn *pgconn.PgConn) error {
 	if err != nil || len(got[2].Rows) > 0 {
 		return err
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "store_failed",
-		Err:  fmt.Errorf("the agent cannot stream the commits of %s to its own disk: %[1]s has too few free replication slots or walsenders", r.sub.Provider),
-		Hint: fmt.Sprintf("raise max_replication_slots and max_wal_senders by %d on each node, and restart the servers", len(r.Servers)-1+spare),
-	}
+	return codes.New("store_failed").
+		Remedyf("raise max_replication_slots and max_wal_senders by %d on each node, and restart the servers",
+			len(r.Servers)-1+spare).
+		Errorf("the agent cannot stream the commits of %s to its own disk: "+
+			"%[1]s has too few free replication slots or walsenders", r.sub.Provider)
 }
 
 // markUnlessFenced takes the lock of a fence. So whoever sees a fence and no store knows that the node confirms nothing more.
@@ -121,7 +122,9 @@ func (r *reception) markUnlessFenced(ctx context.Context, tx postgres.Tx) error 
 }
 
 func (r *reception) unfollowed() error {
-	return topology.Faultf(topology.Conflict, "store_failed", "the agent has stopped keeping a local copy of the publisher's commits, because subscription %s on %s was disabled or altered; it starts again once the subscription is enabled", r.sub.Name, r.Node)
+	return codes.New("store_failed").Conflict().
+		Errorf("the agent has stopped keeping a local copy of the publisher's commits, because subscription %s on %s "+
+			"was disabled or altered; it starts again once the subscription is enabled", r.sub.Name, r.Node)
 }
 
 func (r *reception) run(ctx context.Context, conn *pgconn.PgConn) error {

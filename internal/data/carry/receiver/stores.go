@@ -5,13 +5,13 @@ package receiver
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/store"
 	"healer/internal/rules/term"
 	"healer/postgres"
@@ -67,20 +67,18 @@ func (s *Stores) room() error {
 	if err != nil || used < min(MaxBytes, free) {
 		return err
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "store_failed", Hint: "let " + s.Node + " catch up, or free space on that disk",
-		Err: fmt.Errorf("the agent has stopped storing other nodes' commits: directory %s holds %d MiB, and may hold neither more than %d MiB "+
-			"nor more than is still free on its disk, which is %d MiB", s.Dir, used>>20, MaxBytes>>20, free>>20),
-	}
+	return codes.New("store_failed").Remedyf("let %s catch up, or free space on that disk", s.Node).
+		Errorf("the agent has stopped storing other nodes' commits: directory %s holds %d MiB, and may hold neither "+
+			"more than %d MiB nor more than is still free on its disk, which is %d MiB",
+			s.Dir, used>>20, MaxBytes>>20, free>>20)
 }
 
 // explain gives a remedy to an error of the agent's disk.
 func (s *Stores) explain(err error) error {
 	if _, ofFile := errors.AsType[*os.PathError](err); ofFile {
-		return &topology.Fault{
-			Class: topology.Permanent, Code: "store_failed", Err: err,
-			Hint: "check that " + s.Dir + " has free space, and that the agent can read and write it",
-		}
+		return codes.New("store_failed").
+			Remedyf("check that %s has free space, and that the agent can read and write it", s.Dir).
+			Wrap(err)
 	}
 	return err
 }

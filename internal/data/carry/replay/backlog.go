@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/server/wal"
 	"healer/internal/data/unique/duplicate"
@@ -218,7 +219,9 @@ func (l *backlogPass) confirmUnsubscribed(ctx context.Context, f *relation) erro
 	subscribed, err := l.calls.Subscribed(ctx, name)
 	l.unsubscribed[name] = !subscribed
 	if subscribed {
-		return topology.Faultf(topology.Conflict, "schema_changed", "applying the changes of a stopped subscription was interrupted, because table %s was created or renamed on %s meanwhile; agents try again by themselves", name, l.node)
+		return codes.New("schema_changed").Conflict().
+			Errorf("applying the changes of a stopped subscription was interrupted, "+
+				"because table %s was created or renamed on %s meanwhile; agents try again by themselves", name, l.node)
 	}
 	return err
 }

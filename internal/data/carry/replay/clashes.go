@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/server/wal"
@@ -70,11 +70,11 @@ func (r *replay) clashed(ctx context.Context, s *apply.Session, c *apply.Clash) 
 	}
 	r.report.Conflicts.Add(c.Conflict)
 	violation, _ := topology.Explained(c.Fault)
-	return false, errors.Join(&topology.Fault{
-		Class: topology.Permanent, Code: "constraint_violated", Node: s.Target.Node,
-		Hint: "give the existing row another unique value with an ordinary UPDATE on " + s.Target.Node + ", run healer link heal, then run the recovery again",
-		Err:  fmt.Errorf("%s Healer cannot resolve this while replication between the surviving nodes is stuck, probably on the same two rows: %w", strings.TrimSuffix(violation, ".")+".", stuck),
-	}, err)
+	return false, errors.Join(codes.New("constraint_violated").On(s.Target.Node).
+		Remedyf("give the existing row another unique value with an ordinary UPDATE on %s, run healer link heal, "+
+			"then run the recovery again", s.Target.Node).
+		Errorf("%s Healer cannot resolve this while replication between the surviving nodes is stuck, "+
+			"probably on the same two rows: %w", strings.TrimSuffix(violation, ".")+".", stuck), err)
 }
 
 // concede removes the origin's row from the other survivors, to unblock their apply workers. If that row is the winner it will

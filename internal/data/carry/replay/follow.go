@@ -2,13 +2,12 @@ package replay
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/server/wal"
 	"healer/internal/sql/schema"
-	"healer/topology"
 )
 
 // The fault codes for tables that were altered after a change in the gap.
@@ -185,12 +184,12 @@ func (r *replay) obstacle(m migration, doubt string) error {
 	if doubt != "" {
 		return r.unfinished(m.relation, doubt)
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: MigrationUnclear, Node: r.gap.Source,
-		Err: fmt.Errorf("table %s was altered on %s before %s had applied all earlier changes to it: %w", m.now.Rel.Table, r.gap.Source, r.node, m.unclear()),
-		Hint: "make the same ALTER TABLE on all surviving nodes; then copy the rows of failed node " + r.gap.Origin +
-			" instead of replaying its transactions, which this command previews: healer recovery run --failed " + r.gap.Origin + " --rows --dry-run",
-	}
+	return codes.New(MigrationUnclear).On(r.gap.Source).
+		Remedyf("make the same ALTER TABLE on all surviving nodes; then copy the rows of failed node %s instead of "+
+			"replaying its transactions, which this command previews: healer recovery run --failed %s --rows --dry-run",
+			r.gap.Origin, r.gap.Origin).
+		Errorf("table %s was altered on %s before %s had applied all earlier changes to it: %w",
+			m.now.Rel.Table, r.gap.Source, r.node, m.unclear())
 }
 
 func (r *replay) unfinished(f *relation, why string) error {
@@ -198,8 +197,6 @@ func (r *replay) unfinished(f *relation, why string) error {
 	if r.gap.Confirm != "" && !r.gap.Migrated {
 		hint += ". Only if the migration is finished and this error stays, confirm that to Healer, on " + r.node + ": " + r.gap.Confirm
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: MigrationUnfinished, Node: r.node, Hint: hint,
-		Err: fmt.Errorf("cannot replay the missing changes to table %s: %s", f.rel.Table, why),
-	}
+	return codes.New(MigrationUnfinished).On(r.node).Remedy(hint).
+		Errorf("cannot replay the missing changes to table %s: %s", f.rel.Table, why)
 }

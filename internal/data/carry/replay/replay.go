@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/server/wal"
 	"healer/internal/sql/keyset"
@@ -322,12 +323,9 @@ func (r *replay) classify(ctx context.Context, tx wal.Transaction) error {
 		return nil // a repetition: it was handled at its first appearance
 	}
 	if tx.OriginLSN <= r.last {
-		return &topology.Fault{
-			Class: topology.Permanent, Code: "origin_regressed", Node: r.gap.Source,
-			Err: fmt.Errorf("cannot replay the transactions of %[2]s from this node's WAL: their origin LSNs do not increase (%[1]s is followed by %[3]s), as can happen after a restore from a backup",
-				r.last, r.gap.Origin, tx.OriginLSN),
-			Hint: "compare the surviving nodes with healer verify --between NODE,NODE, and rebuild the one that is behind",
-		}
+		return codes.New("origin_regressed").On(r.gap.Source).Errorf("cannot replay the transactions of %[2]s from "+
+			"this node's WAL: their origin LSNs do not increase (%[1]s is followed by %[3]s), "+
+			"as can happen after a restore from a backup", r.last, r.gap.Origin, tx.OriginLSN)
 	}
 	r.last, r.newest = tx.OriginLSN, max(r.newest, r.tx.time)
 	r.tx.inGap = r.gap.has(tx.Origin, tx.OriginLSN)
@@ -431,17 +429,14 @@ func (r *replay) begin(ctx context.Context) error {
 }
 
 func (r *replay) stop(code string, b *apply.Table, hint, format string, args ...any) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: code, Node: r.node, Hint: hint,
-		Err: fmt.Errorf("cannot replay transaction %s of %s, table %s: %w",
-			r.tx.lsn, r.gap.Origin, b.Rel.Table, fmt.Errorf(format, args...)),
-	}
+	return codes.New(code).On(r.node).Remedy(hint).
+		Errorf("cannot replay transaction %s of %s, table %s: %w",
+			r.tx.lsn, r.gap.Origin, b.Rel.Table, fmt.Errorf(format, args...))
 }
 
 func (r *replay) malformed(format string, args ...any) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "stream_malformed", Node: r.gap.Source,
-		Err:  fmt.Errorf(format, args...),
-		Hint: "the server sends a version of the pgoutput protocol that Healer does not support: check its PostgreSQL version",
-	}
+	return codes.New("stream_malformed").On(r.gap.Source).
+		Remedy("the server sends a version of the pgoutput protocol that Healer does not support: "+
+			"check its PostgreSQL version").
+		Errorf(format, args...)
 }

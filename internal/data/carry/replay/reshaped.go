@@ -3,12 +3,12 @@ package replay
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strconv"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/server/wal"
 	"healer/internal/sql/db"
 	"healer/topology"
@@ -96,11 +96,11 @@ func (l *backlogPass) reshape(ctx context.Context, f *relation) error {
 	case m.lacks() != "", l.journaled() && len(l.gap.Dropping) == 0 && f.migrated() && m.asLogged():
 		return nil
 	case m.unclear() != nil:
-		return &topology.Fault{
-			Code: MigrationUnclear, Node: l.gap.Source,
-			Err:  fmt.Errorf("table %s was altered on %s before %s had applied all earlier changes to it: %w", now.Rel.Table, l.gap.Source, l.node, m.unclear()),
-			Hint: "if the table was altered on " + l.node + " too, undo that there until it has caught up; otherwise rebuild that node: healer node rebuild " + l.node + " --dry-run",
-		}
+		return codes.New(MigrationUnclear).On(l.gap.Source).
+			Remedyf("if the table was altered on %s too, undo that there until it has caught up; "+
+				"otherwise rebuild that node: healer node rebuild %s --dry-run", l.node, l.node).
+			Errorf("table %s was altered on %s before %s had applied all earlier changes to it: %w",
+				now.Rel.Table, l.gap.Source, l.node, m.unclear())
 	}
 	f.named = m.forTarget()
 	for i, c := range now.Rel.Columns {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/server/wal"
 	"healer/internal/sql/db"
@@ -105,9 +106,8 @@ func (s *Sieve) fault(c *apply.Change, filter string, err error) error {
 	if s.conn.IsClosed() {
 		return fmt.Errorf("cannot evaluate the publication's row filter on %s: %w", s.node, err)
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "filter_failed", Node: s.node,
-		Hint: "on " + s.node + ", change the publication's row filter to one that can be evaluated for this row, then run the recovery again",
-		Err:  fmt.Errorf("table %s: the row filter %s cannot be applied: %w", c.Table.Rel.Table, filter, err),
-	}
+	return codes.New("filter_failed").On(s.node).
+		Remedyf("on %s, change the publication's row filter to one that can be evaluated for this row, "+
+			"then run the recovery again", s.node).
+		Errorf("table %s: the row filter %s cannot be applied: %w", c.Table.Rel.Table, filter, err)
 }

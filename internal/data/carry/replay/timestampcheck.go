@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/internal/sql/db"
 	"healer/internal/sql/keyset"
@@ -154,12 +155,12 @@ func (a *commitTimestampCheck) explain(ctx context.Context, g Gap, left []commit
 		}
 	}
 	oldest := slices.MinFunc(left, func(x, y committed) int { return int(x.at - y.at) })
-	return &topology.Fault{
-		Class: topology.Permanent, Code: MissingTransactions, Node: g.Source,
-		Hint: "healer recovery run --failed " + g.Origin + " --rows --dry-run shows how to copy the affected rows instead of replaying the transactions",
-		Err: fmt.Errorf("%s has %d transactions of %s that %s lacks, but they cannot be decoded from its WAL (the first was committed at %s): %s",
-			g.Source, len(left), g.Origin, a.session.Target.Node, keyset.Time(oldest.at).Format(time.RFC3339Nano), why),
-	}
+	return codes.New(MissingTransactions).On(g.Source).
+		Remedyf("healer recovery run --failed %s --rows --dry-run shows how to copy the affected rows instead of "+
+			"replaying the transactions", g.Origin).
+		Errorf("%s has %d transactions of %s that %s lacks, but they cannot be decoded from its WAL (the first was "+
+			"committed at %s): %s",
+			g.Source, len(left), g.Origin, a.session.Target.Node, keyset.Time(oldest.at).Format(time.RFC3339Nano), why)
 }
 
 // tables returns the target's tables that the source also receives, except those with a row filter: rows that a filter excludes

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
@@ -54,10 +55,11 @@ func (m Mesh) Prove(ctx context.Context, c planner.Check, lost []string) (topolo
 		l := newAttempt(m, c, first, m.Engine.ObserveAll(ctx, lost...))
 		v := l.run(ctx)
 		if now := m.Engine.Observe(ctx, c.Node); now.Identity != c.Of || l.self.Identity != c.Of {
-			return topology.Proof{}, &topology.Fault{
-				Class: topology.Transient, Code: string(planner.NodeUnreachable), Node: c.Node, Hint: "try again when the server is up",
-				Err: errors.New(cmp.Or(now.Problem, l.self.Problem, "the server restarted again while Healer was checking whether its last restart or promotion had lost transactions")),
-			}
+			return topology.Proof{}, codes.New(string(planner.NodeUnreachable)).On(c.Node).Transient().
+				Remedy("try again when the server is up").
+				Errorf("%s",
+					cmp.Or(now.Problem, l.self.Problem, "the server restarted again while Healer was checking "+
+						"whether its last restart or promotion had lost transactions"))
 		}
 		proof := topology.Proof{Of: c.Of, Promoted: c.Promoted(), Lacks: v.lacks, Unasked: l.unasked}
 		if v.lacks != "" || v.doubt == "" || !c.Promoted() {

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/topology"
 )
@@ -193,12 +193,12 @@ func (m *Reconciliation) atRisk(hazards int) error {
 	for _, h := range m.report.Hazards[:min(len(m.report.Hazards), inFaults)] {
 		examples = append(examples, h.String())
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: IntegrityAtRisk, Node: m.Node,
-		Err: fmt.Errorf("%d rows cannot be reconciled with the other nodes because of foreign keys or unique constraints, and are left as they are: %s", hazards, strings.Join(examples, "; ")),
-		Hint: fmt.Sprintf("correct the rows by hand (docs/troubleshooting.md#changing-a-row-on-one-node), or choose whose rows win: healer node readmit %s --keep %s --dry-run for the other nodes' rows, or --keep %[1]s for its own",
-			m.Node, m.peers[0]),
-	}
+	return codes.New(IntegrityAtRisk).On(m.Node).
+		Remedyf("correct the rows by hand (docs/troubleshooting.md#changing-a-row-on-one-node), or choose whose rows "+
+			"win: healer node readmit %s --keep %s --dry-run for the other nodes' rows, or --keep %[1]s for its own",
+			m.Node, m.peers[0]).
+		Errorf("%d rows cannot be reconciled with the other nodes because of foreign keys or unique constraints, "+
+			"and are left as they are: %s", hazards, strings.Join(examples, "; "))
 }
 
 // forecast records in the report what writing the rows will do.

@@ -3,14 +3,13 @@ package merge
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync/bykey"
-	"healer/topology"
 )
 
 // replacedRows is the file for versions that lost to a later write of the same key on the other side. Their contents exist
@@ -51,10 +50,7 @@ func openReplacedRows(path string) (*replacedRows, error) {
 		err = f.Close()
 	}
 	if err != nil {
-		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: "no_file", Hint: "name another file with --replaced-rows FILE",
-			Err: fmt.Errorf("cannot write the file in which replaced rows are saved: %w", err),
-		}
+		return nil, codes.New("no_file").Errorf("cannot write the file in which replaced rows are saved: %w", err)
 	}
 	return &replacedRows{File: path}, nil
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
@@ -75,10 +76,9 @@ func (m *Reconciliation) compare(ctx context.Context, specs []rowsync.Spec, o ro
 	if skipped.Kind == rowsync.SkippedCopying {
 		return res.Report, rowsync.Copying(skipped.Table, skipped.Why)
 	}
-	return res.Report, &topology.Fault{
-		Class: topology.Permanent, Code: "diverged", Node: m.Node, Hint: "give the table the same definition on all nodes, and run the command again",
-		Err: fmt.Errorf("table %s could not be compared: %s", skipped.Table, skipped.Why),
-	}
+	return res.Report, codes.New("diverged").On(m.Node).
+		Remedy("give the table the same definition on all nodes, and run the command again").
+		Errorf("table %s could not be compared: %s", skipped.Table, skipped.Why)
 }
 
 // fork is what is known about the two histories of a table.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/sql/keyset"
@@ -106,17 +107,16 @@ func (m *Reconciliation) equal(report rowsync.Report, last bool) error {
 			d := report.Differences[i]
 			err = fmt.Errorf("%w; the first is row %s of table %s: %s", err, cmp.Or(d.Row, strings.Join(d.Key, ", ")), d.Table, d.Problem)
 		}
-		return &topology.Fault{
-			Class: topology.Permanent, Code: "diverged", Node: m.Node, Err: err, Hint: "healer verify lists the rows; correct them, and run the command again; docs/troubleshooting.md#changing-a-row-on-one-node shows how to change a row on one node only",
-		}
+		return codes.New("diverged").On(m.Node).
+			Remedy("healer verify lists the rows; correct them, and run the command again; " +
+				"docs/troubleshooting.md#changing-a-row-on-one-node shows how to change a row on one node only").
+			Wrap(err)
 	}
 	if report.Result == rowsync.Equal || !last {
 		return nil
 	}
-	return &topology.Fault{
-		Class: topology.Transient, Code: "diverged", Node: m.Node, Hint: "run the command again under a lighter write load",
-		Err: fmt.Errorf("%d rows could not be compared, because they keep changing", report.Unsettled),
-	}
+	return codes.New("diverged").On(m.Node).Transient().Remedy("run the command again under a lighter write load").
+		Errorf("%d rows could not be compared, because they keep changing", report.Unsettled)
 }
 
 // count adds a repaired row to the report.

@@ -3,13 +3,13 @@ package merge
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
 	"sync"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
@@ -62,10 +62,11 @@ func (m *Reconciliation) nothingPrepared(ctx context.Context) error {
 			return err
 		}
 		if len(gids) > 0 {
-			return &topology.Fault{
-				Class: topology.Permanent, Code: "prepared_open", Node: n, Hint: "end them with COMMIT PREPARED or ROLLBACK PREPARED (see pg_prepared_xacts), and run the command again",
-				Err: fmt.Errorf("cannot create a replication slot while %d prepared transactions are open; the oldest is %q", len(gids), gids[0]),
-			}
+			return codes.New("prepared_open").On(n).
+				Remedy("end them with COMMIT PREPARED or ROLLBACK PREPARED (see pg_prepared_xacts), "+
+					"and run the command again").
+				Errorf("cannot create a replication slot while %d prepared transactions are open; the oldest is %q",
+					len(gids), gids[0])
 		}
 	}
 	return nil

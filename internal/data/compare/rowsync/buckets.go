@@ -2,14 +2,13 @@ package rowsync
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/repair/integrity"
 	"healer/internal/sql/keyset"
-	"healer/topology"
 )
 
 // listed is how many rows of differing buckets are kept in memory at once.
@@ -114,10 +113,8 @@ func (j *job) list(ctx context.Context, group []int, n buckets) (*listing, error
 
 // corrupt is the error for a key that does not lead to its row.
 func (j *job) corrupt(key keyset.Key, how string) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: integrity.IndexCorrupt, Hint: "check the indexes with pg_amcheck, and REINDEX",
-		Err: fmt.Errorf("the row with key (%s) %s, which means that an index is corrupt", strings.Join(key, ", "), how),
-	}
+	return codes.New(integrity.IndexCorrupt).Remedy("check the indexes with pg_amcheck, and REINDEX").
+		Errorf("the row with key (%s) %s, which means that an index is corrupt", strings.Join(key, ", "), how)
 }
 
 // byBucket computes the checksums of all buckets, and calls look for each group of buckets that differ. It returns true if none

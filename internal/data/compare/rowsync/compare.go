@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/topology"
 )
@@ -50,7 +51,8 @@ func Scan(ctx context.Context, nodes []Node, tables []Spec, opts Options) (Repor
 // scanTables is Scan, and also returns the job of each table in the report. It closes the run.
 func (r *run) scanTables(ctx context.Context, tables []Spec) (Report, []*job, error) {
 	if len(r.nodes) < 2 {
-		return Report{}, nil, topology.Faultf(topology.Permanent, "one_node", "a comparison needs at least two nodes, but got only %d", len(r.nodes))
+		return Report{}, nil, codes.New("one_node").
+			Errorf("a comparison needs at least two nodes, but got only %d", len(r.nodes))
 	}
 	defer r.close(ctx)
 	report := newReport(r.opts, nil, time.Now())

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/server/access"
@@ -21,8 +22,6 @@ import (
 // it. Its rows would look different where they are right, and equal where the change is missing.
 
 const (
-	// CodeCommitsWait is the code of the fault for a comparison that has given up waiting for hidden commits.
-	CodeCommitsWait = "commits_wait"
 	// starvedLimit is for how long a node's standbys must have received nothing before they count as unable to confirm.
 	starvedLimit = 5 * time.Second
 	// hiddenLimit is how long one barrier waits for hidden commits.
@@ -83,10 +82,8 @@ func (n *hidingNode) await(ctx context.Context) error {
 	xids = slices.DeleteFunc(xids, func(xid uint32) bool { return slices.Contains(n.unrelated, xid) })
 	for began := time.Now(); err == nil && len(xids) > 0; xids, err = access.StillHidden(ctx, n.server, xids) {
 		if time.Since(began) > hiddenLimit {
-			return &topology.Fault{
-				Class: topology.Transient, Code: CodeCommitsWait, Node: n.Name, Hint: "healer status shows which nodes have to confirm them",
-				Err: fmt.Errorf("rows cannot be compared while %d commits wait for confirmation by synchronous replication", len(xids)),
-			}
+			return codes.New("commits_wait").On(n.Name).Transient().Errorf("rows cannot be compared while %d commits "+
+				"wait for confirmation by synchronous replication", len(xids))
 		}
 		if err := n.endIfStarved(ctx, xids); err != nil {
 			return err

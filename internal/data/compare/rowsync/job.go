@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/sql/keyset"
@@ -131,10 +132,8 @@ func (j *job) unaltered(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", n.Name, err)
 		}
 		if j.rels[i].def.altered(now[0]) {
-			return &topology.Fault{
-				Class: topology.Transient, Code: "table_altered", Node: n.Name,
-				Err: errors.New("the table's columns were altered while it was compared: compare it again"),
-			}
+			return codes.New("table_altered").On(n.Name).Transient().
+				Errorf("the table's columns were altered while it was compared: compare it again")
 		}
 		return nil
 	})

@@ -2,10 +2,10 @@ package rowsync
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/mesh"
 	"healer/topology"
@@ -110,19 +110,16 @@ func (r Outcome) Err() error {
 	case r.Undecided.Count > 0:
 		return r.Report.UndecidedRows("")
 	case r.Differing.Count > 0:
-		return &topology.Fault{
-			Class: topology.Permanent, Code: "rows_differ", Hint: "healer verify --repair --dry-run shows them",
-			Err: fmt.Errorf("%d rows differ: %s", r.Differing.Count, r.Differing.examples()),
-		}
+		return codes.New("rows_differ").Remedy("healer verify --repair --dry-run shows them").
+			Errorf("%d rows differ: %s", r.Differing.Count, r.Differing.examples())
 	case failed >= 0:
-		return &topology.Fault{
-			Class: topology.Permanent, Code: "rows_differ", Hint: "fix the cause, then run healer verify to compare the table again",
-			Err: fmt.Errorf("table %s could not be compared: %s", r.Skipped[failed].Table, r.Skipped[failed].Why),
-		}
+		return codes.New("rows_differ").Remedy("fix the cause, then run healer verify to compare the table again").
+			Errorf("table %s could not be compared: %s", r.Skipped[failed].Table, r.Skipped[failed].Why)
 	case copying >= 0:
 		return Copying(r.Skipped[copying].Table, r.Skipped[copying].Why)
 	case r.Unsettled.Count > 0:
-		return topology.Faultf(topology.Transient, "unsettled", "%d rows cannot be compared, because they keep being changed: %s; compare them again when there are fewer writes", r.Unsettled.Count, r.Unsettled.examples())
+		return codes.New("unsettled").Transient().Errorf("%d rows cannot be compared, because they keep being "+
+			"changed: %s; compare them again when there are fewer writes", r.Unsettled.Count, r.Unsettled.examples())
 	}
 	return nil
 }

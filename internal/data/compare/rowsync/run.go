@@ -2,12 +2,12 @@ package rowsync
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/mesh"
@@ -75,10 +75,7 @@ const CodeCopying = "table_copying"
 
 // Copying returns the fault for a table whose initial copy is not finished. why is the value of mesh.Table.Copying.
 func Copying(table topology.TableName, why string) error {
-	return &topology.Fault{
-		Class: topology.Transient, Code: CodeCopying, Err: errors.New("table " + table.String() + ": " + why),
-		Hint: "its rows are compared when the copy has ended",
-	}
+	return codes.New(CodeCopying).Transient().Errorf("table %s: %s", table.String(), why)
 }
 
 // unlessCopying wraps a Repairing callback with a check that the table is not being copied. The check runs before each repair,

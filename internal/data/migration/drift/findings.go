@@ -8,15 +8,10 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
 	"healer/topology"
-)
-
-// The codes of the problems that this package reports, each as a topology.Finding.
-const (
-	CodeDiffers     = "schema_differs"
-	CodeUnpublished = "table_unpublished"
 )
 
 // Report lists the problems found in the schemas.
@@ -47,10 +42,7 @@ func (r Report) Findings(node string) (out []topology.Finding) {
 		}
 	}
 	if len(differences) > 0 {
-		out = append(out, topology.Finding{
-			Code: CodeDiffers, Detail: "the schema differs: " + some(differences, "; "),
-			Remedy: "see healer schema diff; if a difference is intended, list the object under schema.local",
-		})
+		out = append(out, codes.New("schema_differs").Findingf("the schema differs: %s", some(differences, "; ")))
 	}
 	remedy := ""
 	for _, u := range r.Unpublished {
@@ -62,10 +54,8 @@ func (r Report) Findings(node string) (out []topology.Finding) {
 		}
 	}
 	if len(tables) > 0 {
-		out = append(out, topology.Finding{
-			Code: CodeUnpublished, Detail: "rows are written to " + some(tables, ", ") + ", which no node publishes",
-			Remedy: remedy + "; or list the table under schema.local",
-		})
+		out = append(out, codes.New("table_unpublished").Remedyf("%s; or list the table under schema.local", remedy).
+			Findingf("rows are written to %s, which no node publishes", some(tables, ", ")))
 	}
 	return out
 }

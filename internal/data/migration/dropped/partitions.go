@@ -2,11 +2,11 @@ package dropped
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
 	"healer/internal/sql/db"
@@ -54,10 +54,9 @@ func (p parents) check(ctx context.Context, conn *pgconn.PgConn, node string, lo
 			return err
 		}
 		if len(got) > 0 {
-			return &topology.Fault{
-				Code: "schema_refused", Node: node, Hint: "detach or drop that partition on " + node,
-				Err: fmt.Errorf("table %s was not dropped: that would also drop its partition %s, whose rows would not be saved", table, got[0][0]),
-			}
+			return codes.New("schema_refused").On(node).Remedyf("detach or drop that partition on %s", node).
+				Errorf("table %s was not dropped: that would also drop its partition %s, whose rows would not be saved",
+					table, got[0][0])
 		}
 	}
 	return nil

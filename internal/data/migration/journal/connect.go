@@ -4,11 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/sql/db"
 	"healer/postgres"
@@ -207,10 +207,9 @@ func install(n topology.NodeState, s State) ([]call, error) {
 	case s.Installed():
 		return nil, nil
 	}
-	return nil, &topology.Fault{
-		Class: topology.Permanent, Code: CodeMissing, Node: n.Name, Hint: "run the output of healer grants on " + n.Name + " as a superuser",
-		Err: fmt.Errorf("the event triggers are not installed on %s, and Healer's role is not allowed to install them", n.Name),
-	}
+	return nil, codes.New(CodeMissing).On(n.Name).
+		Remedyf("run the output of healer grants on %s as a superuser", n.Name).
+		Errorf("the event triggers are not installed on %s, and Healer's role is not allowed to install them", n.Name)
 }
 
 func pin(_ topology.NodeState, s State) ([]call, error) {

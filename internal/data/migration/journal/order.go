@@ -2,9 +2,9 @@ package journal
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/postgres"
 	"healer/topology"
@@ -71,11 +71,9 @@ func orderTables(ctx context.Context, s *postgres.Server, ordered bool) error {
 			return err
 		}
 		if len(tables) == before {
-			return &topology.Fault{
-				Class: topology.Transient, Code: CodeUnordered, Node: s.Name(),
-				Err:  fmt.Errorf("cannot lock %s to change the triggers that keep its rows in order", tables[0].Name),
-				Hint: "end the long transactions on that table; agents try again by themselves",
-			}
+			return codes.New(CodeUnordered).On(s.Name()).Transient().
+				Remedy("end the long transactions on that table; agents try again by themselves").
+				Errorf("cannot lock %s to change the triggers that keep its rows in order", tables[0].Name)
 		}
 		before = len(tables)
 		var calls []call

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -17,11 +18,11 @@ const CodeForgetsOrigin = "release_forgets_origin"
 func ForgetsOrigin(n topology.NodeState) *topology.Fault {
 	for _, bug := range []struct{ since, fixed int }{{160005, 160009}, {170000, 170005}} {
 		if n.Engine == "" && bug.since <= n.Version && n.Version < bug.fixed {
-			return &topology.Fault{
-				Class: topology.Permanent, Code: CodeForgetsOrigin, Node: n.Name,
-				Err:  fmt.Errorf("PostgreSQL %s has a bug: its apply workers can duplicate rows after a trigger has caught an error", release(n.Version)),
-				Hint: fmt.Sprintf("install PostgreSQL %s or a later minor release on %s, and restart the server", release(bug.fixed), n.Name),
-			}
+			return codes.New(CodeForgetsOrigin).On(n.Name).
+				Remedyf("install PostgreSQL %s or a later minor release on %s, and restart the server",
+					release(bug.fixed), n.Name).
+				Errorf("PostgreSQL %s has a bug: "+
+					"its apply workers can duplicate rows after a trigger has caught an error", release(n.Version))
 		}
 	}
 	return nil
@@ -36,11 +37,9 @@ const newestMajor = 18
 // CannotApply returns a fault if the node's release of PostgreSQL must not get records.
 func CannotApply(n topology.NodeState) *topology.Fault {
 	if major := n.Version / 10000; n.Engine == "" && major > newestMajor {
-		return &topology.Fault{
-			Class: topology.Permanent, Code: CodeUntested, Node: n.Name,
-			Err:  fmt.Errorf("the event triggers of Healer have not been tested on PostgreSQL %d", major),
-			Hint: fmt.Sprintf("install a version of Healer that supports PostgreSQL %d", major),
-		}
+		return codes.New(CodeUntested).On(n.Name).
+			Remedyf("install a version of Healer that supports PostgreSQL %d", major).
+			Errorf("the event triggers of Healer have not been tested on PostgreSQL %d", major)
 	}
 	return ForgetsOrigin(n)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/sql/db"
 	"healer/internal/sql/keyset"
 	"healer/internal/sql/schema"
@@ -70,12 +71,11 @@ func ConfirmMissing(ctx context.Context, conn *pgconn.PgConn, node string, t *sc
 		state.sound = audit
 		return nil, nil //nolint:nilnil // no damage is a valid result
 	}
-	state.damage = &topology.Fault{
-		Class: topology.Permanent, Code: IndexCorrupt, Node: node,
-		Hint: "on " + node + ": REINDEX TABLE " + t.SQL() + ", and check the other indexes with pg_amcheck",
-		Err: fmt.Errorf("an index of %s is corrupt: it does not find the existing row (%s), and may hide others, so Healer does not repair rows that seem to be missing from this table on this node",
-			t.Name, strings.Join(new(keyset.Table).KeyOf(got[2][0]), ", ")),
-	}
+	state.damage = codes.New(IndexCorrupt).On(node).
+		Remedyf("on %s: REINDEX TABLE %s, and check the other indexes with pg_amcheck", node, t.SQL()).
+		Errorf("an index of %s is corrupt: it does not find the existing row (%s), and may hide others, so Healer "+
+			"does not repair rows that seem to be missing from this table on this node",
+			t.Name, strings.Join(new(keyset.Table).KeyOf(got[2][0]), ", "))
 	return state.damage, nil
 }
 

@@ -1,10 +1,10 @@
 package repairs
 
 import (
-	"fmt"
 	"time"
 
 	"healer/control"
+	"healer/internal/codes"
 	"healer/internal/data/repair/repairs/permit"
 	"healer/topology"
 )
@@ -27,19 +27,16 @@ func (r *Repair) Room() (int64, error) {
 // AdmitUnsaved returns nil if an operator has approved dropping the object without saving its rows.
 func (r *Repair) AdmitUnsaved(what, why string) error {
 	if !r.Automatic() {
-		return &topology.Fault{
-			Code: permit.CodeHeld, Hint: "if you do not need the rows, drop it by hand",
-			Err: fmt.Errorf("a migration has dropped %s on another node, but Healer does not drop it here, because its rows %s first: %s", what, notSaved, why),
-		}
+		return codes.New(permit.CodeHeld).Remedy("if you do not need the rows, drop it by hand").
+			Errorf("a migration has dropped %s on another node, but Healer does not drop it here, "+
+				"because its rows %s first: %s", what, notSaved, why)
 	}
 	g, of := r.gate, scope{table: topology.TableName{Name: what}} // each column of a table needs its own approval
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.has(control.RepairApproval, of.subject(unsaved)) {
-		return g.hold(of, unsaved, &topology.Fault{
-			Code: permit.CodeHeld,
-			Err:  fmt.Errorf("the rows of %s %s (%s), so the DROP that a migration ran on one node needs your approval before it runs on the others", what, notSaved, why),
-		})
+		return g.hold(of, unsaved, codes.New(permit.CodeHeld).Errorf("the rows of %s %s (%s), so the DROP that a "+
+			"migration ran on one node needs your approval before it runs on the others", what, notSaved, why))
 	}
 	return nil
 }

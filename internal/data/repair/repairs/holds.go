@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"healer/control"
+	"healer/internal/codes"
 	"healer/internal/data/repair/repairs/permit"
 	"healer/topology"
 )
@@ -104,7 +105,8 @@ const Approved = "approved: the repair continues, and saves the rows that it rep
 
 // NotHeld returns the error for approving a repair that is not waiting.
 func NotHeld(id string) error {
-	return &topology.Fault{Code: "repair_unknown", Hint: "healer repairs list shows the repairs that wait for approval", Err: fmt.Errorf("no repair %q waits for approval", id)}
+	return codes.New("repair_unknown").Remedy("healer repairs list shows the repairs that wait for approval").
+		Errorf("no repair %q waits for approval", id)
 }
 
 // TableEqual is called when a table was found equal. It ends the holds and approvals for the table's continuous and scheduled

@@ -2,10 +2,10 @@ package access
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -83,11 +83,11 @@ func EndTransactions(ctx context.Context, s Querier, node string, xids []uint32)
 			return err
 		}
 		if len(got.Spared) > 0 && time.Since(began) > sparedLimit {
-			return &topology.Fault{
-				Class: topology.Permanent, Code: CodeSessionsRemain, Node: node,
-				Hint: fmt.Sprintf("on %s, as a superuser, for each of them: SELECT pg_terminate_backend(%d)", node, got.Spared[0]),
-				Err:  fmt.Errorf("the sessions with PIDs %v must be terminated, because no other node can confirm their writes (synchronous replication), but Healer's role may not terminate them", got.Spared),
-			}
+			return codes.New(CodeSessionsRemain).On(node).
+				Remedyf("on %s, as a superuser, for each of them: SELECT pg_terminate_backend(%d)",
+					node, got.Spared[0]).
+				Errorf("the sessions with PIDs %v must be terminated, because no other node can confirm their writes "+
+					"(synchronous replication), but Healer's role may not terminate them", got.Spared)
 		}
 		if err := postgres.Pause(ctx, poll); err != nil {
 			return err

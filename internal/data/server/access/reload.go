@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/postgres"
-	"healer/topology"
 )
 
 const (
@@ -79,11 +79,11 @@ func reload(ctx context.Context, s *postgres.Server, conn *pgx.Conn) (loaded tim
 }
 
 func voidReload(node string) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: codeVoid, Node: node,
-		Err:  errors.New("the server cannot reload its configuration, because postgresql.conf or a file that it includes has an error"),
-		Hint: "find the line as a superuser on " + node + ", and correct it: SELECT sourcefile, sourceline, error FROM pg_file_settings WHERE error IS NOT NULL",
-	}
+	return codes.New(codeVoid).On(node).
+		Remedyf("find the line as a superuser on %s, and correct it: SELECT sourcefile, sourceline, "+
+			"error FROM pg_file_settings WHERE error IS NOT NULL", node).
+		Errorf("the server cannot reload its configuration, " +
+			"because postgresql.conf or a file that it includes has an error")
 }
 
 // knock opens a session and closes it again.

@@ -3,12 +3,12 @@ package access
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/server/wal"
 	"healer/internal/rules/quorum"
@@ -91,10 +91,11 @@ func (s Server) endCommits(ctx context.Context, conn *pgx.Conn, before time.Time
 			return ended, err
 		}
 		if len(spared) > 0 {
-			return ended, &topology.Fault{
-				Class: topology.Permanent, Code: CodeSessionsRemain, Node: s.Name(), Err: fmt.Errorf("walsenders are blocked by a commit that waits for synchronous replication; the sessions with PIDs %v must end to clear this deadlock, but Healer's role may not terminate them", spared),
-				Hint: fmt.Sprintf("as a superuser in the database %s, for each of them: SELECT pg_terminate_backend(%d)", s.otherDatabase(), spared[0]),
-			}
+			return ended, codes.New(CodeSessionsRemain).On(s.Name()).
+				Remedyf("as a superuser in the database %s, for each of them: SELECT pg_terminate_backend(%d)",
+					s.otherDatabase(), spared[0]).
+				Errorf("walsenders are blocked by a commit that waits for synchronous replication; the sessions with "+
+					"PIDs %v must end to clear this deadlock, but Healer's role may not terminate them", spared)
 		}
 		ended = append(ended, left...)
 	}

@@ -3,10 +3,10 @@ package access
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/topology"
@@ -19,8 +19,6 @@ const (
 )
 
 const (
-	// codeUnset is the fault code for a setting that outranks the switch, or undoes it.
-	codeUnset = "read_only_unset"
 	// retryAfter is how long a permanent fault is repeated without another attempt, because each attempt adds to the server's log.
 	retryAfter = time.Second
 	// sessionsKept limits position.sessions, which would grow with each session that the pool replaces.
@@ -197,13 +195,13 @@ func (w *Switch) arrive(g glance, v view, value string) error {
 		w.at = position{value: value, guarded: g.guarded(), started: g.Started, loaded: v.loaded, sessions: map[int]time.Time{}}
 		return nil
 	case v.fixed || again:
-		return &topology.Fault{
-			Class: topology.Permanent, Code: codeUnset, Node: w.server.Name(),
-			Err:  fmt.Errorf("%s is still %s after a reload: either the server's command line overrides postgresql.conf, or another program sets it back", setting, v.value),
-			Hint: "remove the setting from the command line and restart the server, or stop that program",
-		}
+		return codes.New("read_only_unset").On(w.server.Name()).
+			Remedy("remove the setting from the command line and restart the server, or stop that program").
+			Errorf("%s is still %s after a reload: either the server's command line overrides postgresql.conf, "+
+				"or another program sets it back", setting, v.value)
 	}
-	return &topology.Fault{Class: topology.Transient, Code: codeUnset, Node: w.server.Name(), Err: errors.New("somebody else has changed " + setting + " at the same time")}
+	return codes.New("read_only_unset").On(w.server.Name()).Transient().
+		Errorf("somebody else has changed %s at the same time", setting)
 }
 
 // overridden returns a fault if the database's own setting keeps clients from getting the value.
@@ -211,11 +209,11 @@ func (w *Switch) overridden(g glance, value string) error {
 	if g.Override == nil || *g.Override == (value == on) {
 		return nil
 	}
-	return &topology.Fault{
-		Class: topology.Permanent, Code: codeUnset, Node: w.server.Name(),
-		Err:  fmt.Errorf("%s cannot be turned %s: the database has its own value, which overrides postgresql.conf", setting, value),
-		Hint: fmt.Sprintf("on %s: BEGIN READ WRITE; ALTER DATABASE %s RESET %[3]s; ALTER ROLE ALL RESET %[3]s; COMMIT", w.server.Name(), postgres.Ident(w.server.Database()), setting),
-	}
+	return codes.New("read_only_unset").On(w.server.Name()).
+		Remedyf("on %s: BEGIN READ WRITE; ALTER DATABASE %s RESET %[3]s; ALTER ROLE ALL RESET %[3]s; COMMIT",
+			w.server.Name(), postgres.Ident(w.server.Database()), setting).
+		Errorf("%s cannot be turned %s: the database has its own value, which overrides postgresql.conf",
+			setting, value)
 }
 
 // Switched reports whether a Switch has changed the server's setting and Release has not been called since.

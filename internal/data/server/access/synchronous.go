@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/postgres/mark"
@@ -82,7 +83,8 @@ func endWaits(ctx context.Context, s *postgres.Server) error {
 	if err != nil || len(pids) == 0 {
 		return err
 	}
-	return topology.Faultf(topology.Permanent, "quorum_unset", "cannot switch synchronous replication off while the sessions with PIDs %v wait for it: their clients would be told that unreplicated commits are safe. "+
+	return codes.New("quorum_unset").Errorf("cannot switch synchronous replication off while the sessions with PIDs "+
+		"%v wait for it: their clients would be told that unreplicated commits are safe. "+
 		"Healer's role may not terminate them: do so as a superuser, with pg_terminate_backend", pids)
 }
 

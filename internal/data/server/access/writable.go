@@ -8,9 +8,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"healer/internal/codes"
 	"healer/internal/rules/term"
 	"healer/postgres"
-	"healer/topology"
 )
 
 const (
@@ -102,7 +102,7 @@ func (o *opening) run(ctx context.Context, elected func() bool) error {
 			return err
 		}
 		if !elected() {
-			return &topology.Fault{Class: topology.Transient, Code: "not_elected", Node: o.server.Name(), Err: ErrNotElected}
+			return codes.New("not_elected").On(o.server.Name()).Transient().Wrap(ErrNotElected)
 		}
 		if err := o.write(ctx, conn); err != nil {
 			return err

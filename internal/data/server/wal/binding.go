@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/sql/keyset"
 	"healer/internal/sql/schema"
-	"healer/topology"
 )
 
 // Binding maps a relation in the source's stream to the same table on the target.
@@ -35,10 +35,7 @@ type Binding struct {
 // Bind maps a relation to the target's table, or returns a Fault that says why the changes cannot be applied to that table.
 func Bind(node string, rel *Relation, tab *schema.Table) (*Binding, error) {
 	stop := func(code, hint, format string, args ...any) error {
-		return &topology.Fault{
-			Class: topology.Permanent, Code: code, Node: node, Hint: hint,
-			Err: fmt.Errorf("table %s: %w", rel.Table, fmt.Errorf(format, args...)),
-		}
+		return codes.New(code).On(node).Remedy(hint).Errorf("table %s: %w", rel.Table, fmt.Errorf(format, args...))
 	}
 	if tab == nil {
 		return nil, stop("table_missing", "create the table with the same definition as on the other nodes, then run the recovery again",

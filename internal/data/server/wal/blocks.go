@@ -2,8 +2,8 @@ package wal
 
 import (
 	"cmp"
-	"fmt"
 
+	"healer/internal/codes"
 	"healer/internal/sql/schema"
 	"healer/topology"
 )
@@ -111,9 +111,8 @@ func (b *blocks) commit(xid uint32, w *wire) {
 }
 
 func outdated(xid uint32, since topology.LSN) error {
-	return &topology.Fault{
-		Class: topology.Transient, Code: "store_failed",
-		Err:  fmt.Errorf("the server may decode the large transaction %d with table definitions from before %s", xid, since),
-		Hint: "wait: the subscriptions confirm commits meanwhile, and the agent resumes when its node has passed that LSN",
-	}
+	return codes.New("store_failed").Transient().
+		Remedy("wait: the subscriptions confirm commits meanwhile, "+
+			"and the agent resumes when its node has passed that LSN").
+		Errorf("the server may decode the large transaction %d with table definitions from before %s", xid, since)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"healer/internal/codes"
 	"healer/internal/sql/db"
 	"healer/topology"
 )
@@ -216,7 +217,7 @@ func (c *confirmer) store(ctx context.Context, sink Sink) error {
 			c.unanswered.Add(1)
 		}
 		if c.unanswered.Load() > int64(silenceTimeout/keepaliveAfter) {
-			return topology.Faultf(topology.Transient, "source_silent", "the server has sent nothing for %s", silenceTimeout)
+			return codes.New("source_silent").Transient().Errorf("the server has sent nothing for %s", silenceTimeout)
 		}
 		batch = c.take(batch)
 		if err := c.rollbacks.pass(ctx, batch, sink); err != nil {

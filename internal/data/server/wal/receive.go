@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"healer/internal/codes"
 	"healer/internal/sql/keyset"
 	"healer/topology"
 )
@@ -163,10 +164,9 @@ func (r *receiver) requestKeepalive() error {
 	r.gotMessage, r.buffered = r.gotMessage || buffered > r.buffered, buffered
 	r.noteMessage()
 	if silent := time.Since(r.lastMessage); silent > r.from.opts.silence {
-		return &topology.Fault{
-			Class: topology.Transient, Code: "source_silent", Node: r.from.opts.Node,
-			Err: fmt.Errorf("the replication connection is given up, because PostgreSQL has sent nothing for %s: check the server and the network", silent.Round(time.Second)),
-		}
+		return codes.New("source_silent").On(r.from.opts.Node).Transient().
+			Errorf("the replication connection is given up, because PostgreSQL has sent nothing for %s: "+
+				"check the server and the network", silent.Round(time.Second))
 	}
 	r.deadline = time.Time{}
 	r.extendDeadline()

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/sql/db"
 	"healer/internal/sql/schema"
 	"healer/topology"
@@ -220,10 +221,10 @@ func (o StreamOptions) args(major int) []string {
 func (s *Stream) Malformed(err error) error { return malformed(s.opts.Node, err) }
 
 func malformed(node string, err error) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "stream_malformed", Node: node, Err: err,
-		Hint: "docs/engines.md lists the supported versions and settings; report a bug only if this server meets them",
-	}
+	return codes.New("stream_malformed").On(node).
+		Remedy("docs/engines.md lists the supported versions and settings; " +
+			"report a bug only if this server meets them").
+		Wrap(err)
 }
 
 // Slot returns the name of the slot that is being read. After OpenNext, that is the temporary copy.

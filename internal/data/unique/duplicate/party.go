@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
 	"healer/internal/data/compare/rowsync/bykey"
@@ -71,9 +72,8 @@ func (p *party) lock(ctx context.Context, queue bool) error {
 	if pg, _ := errors.AsType[*pgconn.PgError](err); (pg == nil || pg.Code != "55P03") && (err != nil || db.IsTrue(got[0][0])) {
 		return p.wrap(err)
 	}
-	return &topology.Fault{
-		Class: topology.Conflict, Code: "lock_held", Node: p.Name, Err: errors.New("another Healer agent or command is already resolving duplicate rows on this node"),
-	}
+	return codes.New("lock_held").On(p.Name).Conflict().
+		Errorf("another Healer agent or command is already resolving duplicate rows on this node")
 }
 
 func (p *party) wrap(err error) error {

@@ -8,13 +8,13 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/server/wal"
 	"healer/internal/sql/keyset"
 	"healer/internal/sql/schema"
-	"healer/topology"
 )
 
 // A Backlog decides between two rows by their current state on the provider and the subscriber, not by the change that hit the
@@ -33,10 +33,8 @@ func (l *Backlog) sides(ctx context.Context, b *wal.Binding) (sides, error) {
 			out[p.Name], t.unlocked = t, p.Name == l.node
 		case p.Name == l.provider && t.tab == nil && l.rules.Migrated:
 		case p.Name == l.provider || p.Name == l.node:
-			return nil, &topology.Fault{
-				Code: "key_differs", Node: p.Name, Hint: "give the table the same primary key on every node",
-				Err: fmt.Errorf("this node has no table %s with a primary key or unique key on the columns %q", b.Rel.Table, b.KeyColumns()),
-			}
+			return nil, codes.New("key_differs").On(p.Name).Errorf("this node has no table %s with a primary key or "+
+				"unique key on the columns %q", b.Rel.Table, b.KeyColumns())
 		}
 	}
 	return out, nil
@@ -284,7 +282,8 @@ func (l *Backlog) decideBetween(in, here conflict.Rival, what func() string) app
 	if why != conflict.Chosen {
 		hint += OrChoose(home)
 	}
-	return apply.Decision{Stop: &topology.Fault{Code: "duplicate_undecided", Node: l.node, Hint: hint, Err: fmt.Errorf("%s, and %s", what(), reason)}}
+	return apply.Decision{Stop: codes.New("duplicate_undecided").On(l.node).Remedy(hint).
+		Errorf("%s, and %s", what(), reason)}
 }
 
 // KeepBoth tells an operator how to resolve a duplicate without losing either row.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/repair/gate"
 	"healer/internal/sql/schema"
@@ -42,7 +43,7 @@ func (s *Settlement) readLists(ctx context.Context, on *party) (err error) {
 		return err
 	}
 	if len(s.rules.Tables) > 0 && len(s.lists.kept) == 0 {
-		return topology.Faultf(topology.Permanent, "table_missing", "%s has no table %s", on.Name, s.rules.Tables[0])
+		return codes.New("table_missing").Errorf("%s has no table %s", on.Name, s.rules.Tables[0])
 	}
 	s.docket, _ = on.gate.(gate.Docket)
 	if s.docket != nil {

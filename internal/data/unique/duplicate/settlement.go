@@ -2,11 +2,11 @@ package duplicate
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/repair/gate"
@@ -81,10 +81,9 @@ func Open(ctx context.Context, peers []bykey.Peer, rules Rules) (*Settlement, er
 		s.nodes = append(s.nodes, p)
 	}
 	if rules.Keep != "" && s.party(rules.Keep) == nil {
-		return nil, &topology.Fault{
-			Code: "node_unreachable", Node: rules.Keep, Hint: "name another node with --keep",
-			Err: errors.New("--keep " + rules.Keep + ": that node is not among the reachable nodes, so its version of the duplicate rows cannot be used"),
-		}
+		return nil, codes.New("node_unreachable").On(rules.Keep).Remedy("name another node with --keep").
+			Errorf("--keep %s: that node is not among the reachable nodes, "+
+				"so its version of the duplicate rows cannot be used", rules.Keep)
 	}
 	if len(s.nodes) == 0 {
 		return s, nil

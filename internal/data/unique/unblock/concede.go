@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/sql/keyset"
@@ -86,5 +87,6 @@ func (c Concession) verdict(s *bykey.Suspect, at int) conflict.Verdict {
 }
 
 func (c Concession) stillWritten(t *bykey.Compared) error {
-	return topology.Faultf(topology.Transient, "unsettled", "cannot resolve a conflict over row %s yet, because the row is still being changed on at least one of these nodes: %s", c, strings.Join(t.Names, ", "))
+	return codes.New("unsettled").Transient().Errorf("cannot resolve a conflict over row %s yet, "+
+		"because the row is still being changed on at least one of these nodes: %s", c, strings.Join(t.Names, ", "))
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/sql/db"
 	"healer/internal/sql/keyset"
@@ -15,10 +16,10 @@ import (
 const namedKeys = 20
 
 func diverged(stuck []*Suspect) error {
-	fault := &topology.Fault{
-		Class: topology.Permanent, Code: "diverged", Hint: "make the named rows equal by hand, on each node without replicating the change (docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
-		Err: fmt.Errorf("%d rows differ between the survivors: %s", len(stuck), list(stuck)),
-	}
+	fault := codes.New("diverged").
+		Remedy("make the named rows equal by hand, on each node without replicating the change "+
+			"(docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again").
+		Errorf("%d rows differ between the survivors: %s", len(stuck), list(stuck))
 	if i := slices.IndexFunc(stuck, func(s *Suspect) bool { return s.problem != nil }); i >= 0 {
 		fault.Err = fmt.Errorf("%w; a repair failed: %w", fault.Err, stuck[i].problem)
 		fault.Hint = "correct that, then run the recovery again" // the problem says how, or names the constraint
@@ -38,11 +39,8 @@ func hiddenRows(stuck []*Suspect) *topology.Fault {
 }
 
 func unsettled(suspects []*Suspect) error {
-	return &topology.Fault{
-		Class: topology.Transient, Code: "unsettled", Hint: "try again under a lighter write load",
-		Err: fmt.Errorf("%d rows cannot be compared, because they keep being changed: %s",
-			len(suspects), list(suspects)),
-	}
+	return codes.New("unsettled").Transient().Remedy("try again under a lighter write load").
+		Errorf("%d rows cannot be compared, because they keep being changed: %s", len(suspects), list(suspects))
 }
 
 func list(rows []*Suspect) string {
@@ -119,12 +117,12 @@ func Scope(nodes, tables []string) string {
 // Undecided returns the fault for the given number of undecided rows, with examples. flags are the flags that make healer
 // verify compare the same nodes.
 func Undecided(rows int, examples []string, flags string) *topology.Fault {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: RowsUndecided,
-		Err: fmt.Errorf("%d rows differ and were left alone, because nothing shows which version is right: %s", rows, strings.Join(examples, "; ")),
-		Hint: "look at these rows on each node, and choose the node whose versions are right; preview the repair with healer verify --config FILE --repair " + flags +
-			" --prefer NODE --dry-run, then run that without --dry-run",
-	}
+	return codes.New(RowsUndecided).
+		Remedyf("look at these rows on each node, and choose the node whose versions are right; preview the repair "+
+			"with healer verify --config FILE --repair %s --prefer NODE --dry-run, then run that without --dry-run",
+			flags).
+		Errorf("%d rows differ and were left alone, because nothing shows which version is right: %s",
+			rows, strings.Join(examples, "; "))
 }
 
 // Describe says why a row is undecided, and what each node has of it. Versions with the same letter are equal.

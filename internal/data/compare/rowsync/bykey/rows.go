@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/sql/db"
 	"healer/internal/sql/keyset"
@@ -69,11 +70,11 @@ func DeletedByAuthors(nodes []string) (out []Deletion) {
 // Unstamped returns the fault for a node that has no commit timestamps for the rows it received from a lost node since the
 // given time. Without them, the last update cannot be determined.
 func Unstamped(holder, lost string, since time.Time, remedy string) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "timestamps_gone", Node: holder, Hint: remedy,
-		Err: fmt.Errorf("cannot copy the changes of failed node %[3]s from %[1]s to the node that missed them: %[1]s has no commit timestamps going back to %[2]s, "+
-			"so Healer cannot tell which version of a row is newer. PostgreSQL drops commit timestamps when rows are frozen or track_commit_timestamp is turned off", holder, since.Format(time.RFC3339), lost),
-	}
+	return codes.New("timestamps_gone").On(holder).Remedy(remedy).
+		Errorf("cannot copy the changes of failed node %[3]s from %[1]s to the node that missed them: %[1]s has no "+
+			"commit timestamps going back to %[2]s, so Healer cannot tell which version of a row is newer. PostgreSQL "+
+			"drops commit timestamps when rows are frozen or track_commit_timestamp is turned off",
+			holder, since.Format(time.RFC3339), lost)
 }
 
 // RowState is the result for a row that was not the same on all peers.
@@ -302,10 +303,9 @@ func (v *Verifier) openSet(set RowSet, defined []*schema.Table) (*Compared, erro
 	}
 	t.doubtsSums = v.doubtsSums(t)
 	if source := v.Policy.Source; source != "" && !slices.Contains(t.Names, source) {
-		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: "source_unknown", Node: source,
-			Err: fmt.Errorf("source node %s is not among the nodes on which table %s is compared: %s", source, set.Table, strings.Join(t.Names, ", ")), Hint: "name one of these as the source",
-		}
+		return nil, codes.New("source_unknown").On(source).Remedy("name one of these as the source").
+			Errorf("source node %s is not among the nodes on which table %s is compared: %s",
+				source, set.Table, strings.Join(t.Names, ", "))
 	}
 	return t, nil
 }

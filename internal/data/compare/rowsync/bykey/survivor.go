@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/compare/evidence"
 	"healer/internal/sql/db"
@@ -154,10 +155,7 @@ func (v *Verifier) open(name topology.TableName, columns []string, defined []*sc
 	touched := v.Touched.Tables[name]
 	t.Whole = touched != nil && touched.Whole
 	stop := func(node, code, why, hint string) error {
-		return &topology.Fault{
-			Class: topology.Permanent, Code: code, Node: node, Hint: hint,
-			Err: fmt.Errorf("table %s cannot be compared: %s", name, why),
-		}
+		return codes.New(code).On(node).Remedy(hint).Errorf("table %s cannot be compared: %s", name, why)
 	}
 	for at, s := range v.Survivors {
 		if s.tables != nil && !s.tables[name] {
@@ -250,10 +248,9 @@ func (s *Survivor) useOrigin(ctx context.Context, author string, others ...*Surv
 	}
 	err := s.takeOrigin(ctx, name, others)
 	if inUse(err) {
-		return &topology.Fault{
-			Class: topology.Conflict, Code: "lock_held", Node: s.Node, Err: err,
-			Hint: "another comparison is repairing rows on this node; try again when it has ended",
-		}
+		return codes.New("lock_held").On(s.Node).Conflict().
+			Remedy("another comparison is repairing rows on this node; try again when it has ended").
+			Wrap(err)
 	}
 	if err != nil {
 		return s.Wrap(err)

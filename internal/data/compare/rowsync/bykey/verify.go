@@ -3,12 +3,12 @@ package bykey
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/codes"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/compare/evidence"
 	"healer/internal/data/repair/gate"
@@ -331,11 +331,10 @@ func (v *Verifier) fault() error {
 	case len(v.stuck) == 0:
 		return nil
 	case v.Policy.Conflicts == conflict.Stop:
-		return &topology.Fault{
-			Class: topology.Permanent, Code: "conflict_stopped",
-			Err:  fmt.Errorf("%d rows differ between the survivors: %s", len(v.stuck), list(v.stuck)),
-			Hint: "make the named rows equal by hand (docs/troubleshooting.md#changing-a-row-on-one-node) or set recovery.conflicts to last_update_wins, then run the recovery again",
-		}
+		return codes.New("conflict_stopped").
+			Remedy("make the named rows equal by hand (docs/troubleshooting.md#changing-a-row-on-one-node) or set "+
+				"recovery.conflicts to last_update_wins, then run the recovery again").
+			Errorf("%d rows differ between the survivors: %s", len(v.stuck), list(v.stuck))
 	case slices.ContainsFunc(v.stuck, (*Suspect).undecided):
 		return v.undecided()
 	default:

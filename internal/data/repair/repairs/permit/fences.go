@@ -1,11 +1,10 @@
 package permit
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -26,10 +25,9 @@ func (r Request) notAtRest() *topology.Fault {
 		compared = append(compared, n)
 	}
 	if why := topology.WhyAhead(compared); why != "" {
-		return &topology.Fault{
-			Class: topology.Conflict, Code: "node_fenced", Hint: "wait until all nodes replicate directly from each other again: healer status",
-			Err: errors.New("no rows are repaired while " + why),
-		}
+		return codes.New("node_fenced").Conflict().
+			Remedy("wait until all nodes replicate directly from each other again: healer status").
+			Errorf("no rows are repaired while %s", why)
 	}
 	return nil
 }
@@ -49,10 +47,8 @@ func (r Request) recovering(n topology.NodeState) *topology.Fault {
 			}
 			hint += "; or leave " + g.Origin + " out with --between"
 		}
-		return &topology.Fault{
-			Class: topology.Conflict, Code: "recovery_running", Node: n.Name, Hint: hint,
-			Err: fmt.Errorf("no rows are repaired while the recovery of %s is under way", g.Origin),
-		}
+		return codes.New("recovery_running").On(n.Name).Conflict().Remedy(hint).
+			Errorf("no rows are repaired while the recovery of %s is under way", g.Origin)
 	}
 	return nil
 }
@@ -62,17 +58,14 @@ func (r Request) recovering(n topology.NodeState) *topology.Fault {
 func (r Request) disconnected(n topology.NodeState) *topology.Fault {
 	if !n.Reachable {
 		attempts := strings.Split(strings.TrimSpace(n.Problem), "\n")
-		return &topology.Fault{
-			Class: topology.Transient, Code: "node_unreachable", Node: n.Name, Err: errors.New(strings.TrimSpace(attempts[len(attempts)-1])),
-		}
+		return codes.New("node_unreachable").On(n.Name).Transient().
+			Errorf("%s", strings.TrimSpace(attempts[len(attempts)-1]))
 	}
 	for _, f := range n.Fences {
 		if slices.Contains(r.Among, f.Origin) {
-			return &topology.Fault{
-				Class: topology.Conflict, Code: "node_fenced", Node: n.Name,
-				Hint: "wait until " + f.Origin + " has rejoined, or leave it out with --between",
-				Err:  fmt.Errorf("no rows are repaired while %s is fenced off (the subscription to it is disabled)", f.Origin),
-			}
+			return codes.New("node_fenced").On(n.Name).Conflict().
+				Remedyf("wait until %s has rejoined, or leave it out with --between", f.Origin).
+				Errorf("no rows are repaired while %s is fenced off (the subscription to it is disabled)", f.Origin)
 		}
 	}
 	return nil

@@ -3,9 +3,9 @@ package permit
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/planner"
 	"healer/topology"
 )
@@ -107,9 +107,11 @@ func Decide(r Request) (Hold, *topology.Fault) {
 	}
 	switch {
 	case r.Limited() && slices.Contains(r.Held, Large), r.TableRows < r.Needs():
-		return Large, refusal(CodeHeld, "", "a repair would overwrite or delete more than %d%% of the rows of %s, and waits for approval", r.Percent, r.Table)
+		return Large, codes.New(CodeHeld).Errorf("a repair would overwrite or delete more than %d%% of the rows of "+
+			"%s, and waits for approval", r.Percent, r.Table)
 	case r.Work == Drift && r.Orders.Policy.Mode == planner.ModeAdvise && len(r.Approved) == 0:
-		return Advised, refusal(CodeHeld, "", "the repair of %s waits for approval, because the agents run in mode advise", r.Table)
+		return Advised, codes.New(CodeHeld).
+			Errorf("the repair of %s waits for approval, because the agents run in mode advise", r.Table)
 	}
 	return "", nil
 }
@@ -138,28 +140,28 @@ func (r Request) forbidden() *topology.Fault {
 	case !r.Automatic:
 		return nil
 	case r.Orders.Policy.Mode == planner.ModeObserve:
-		return refusal(CodeObserve, "healer verify --repair --dry-run shows what a repair would do", "agents repair no rows, because they run in mode observe")
+		return codes.New(CodeObserve).Remedy("healer verify --repair --dry-run shows what a repair would do").
+			Errorf("agents repair no rows, because they run in mode observe")
 	case r.Work != Drift && (r.Work != Unblock || r.Begun):
 		return nil
 	case r.WorkersStop:
-		return refusal(CodeStops, "set pglogical.conflict_resolution to last_update_wins on all nodes",
-			"agents repair no rows while pglogical.conflict_resolution is error: the next UPDATE would stop the link")
+		return codes.New(CodeStops).Remedy("set pglogical.conflict_resolution to last_update_wins on all nodes").
+			Errorf("agents repair no rows while pglogical.conflict_resolution is error: " +
+				"the next UPDATE would stop the link")
 	case slices.Contains(r.Orders.Paused, ""):
-		return refusal(CodePaused, "healer resume", "no rows are repaired while healing is paused")
+		return codes.New(CodePaused).Errorf("no rows are repaired while healing is paused")
 	}
 	for _, node := range r.Nodes {
 		if slices.Contains(r.Orders.Paused, node) {
-			return refusal(CodePaused, "healer resume --node "+node, "no rows are repaired while healing of %s is paused", node)
+			return codes.New(CodePaused).Remedyf("healer resume --node %s", node).
+				Errorf("no rows are repaired while healing of %s is paused", node)
 		}
 		if slices.Contains(r.Orders.Policy.Maintenance, node) {
-			return refusal(CodeMaintenance, "wait until the maintenance ends: healer status", "no rows are repaired while %s is under maintenance", node)
+			return codes.New(CodeMaintenance).Remedy("wait until the maintenance ends: healer status").
+				Errorf("no rows are repaired while %s is under maintenance", node)
 		}
 	}
 	return nil
-}
-
-func refusal(code, hint, format string, args ...any) *topology.Fault {
-	return &topology.Fault{Class: topology.Permanent, Code: code, Hint: hint, Err: fmt.Errorf(format, args...)}
 }
 
 // Withheld reports whether err only says that operators do not allow the repair now, or that it has to wait for a migration.

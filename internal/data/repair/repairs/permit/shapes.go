@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"healer/internal/codes"
 	"healer/topology"
 )
 
@@ -42,5 +43,6 @@ func (r Request) changing() *topology.Fault {
 }
 
 func (r Request) changes(node, hint, why string) *topology.Fault {
-	return &topology.Fault{Class: topology.Conflict, Code: CodeChanging, Node: node, Hint: hint, Err: fmt.Errorf("table %s is not repaired while %s", r.Table, why)}
+	return codes.New(CodeChanging).On(node).Conflict().Remedy(hint).
+		Errorf("table %s is not repaired while %s", r.Table, why)
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/codes"
 	"healer/internal/data/repair/gate"
 	"healer/topology"
 )
@@ -198,8 +199,6 @@ func (f *File) line(file *os.File, at int64, into any) (int64, error) {
 }
 
 func (f *File) damaged(at int64) error {
-	return &topology.Fault{
-		Code: "repair_damaged", Err: fmt.Errorf("%s is damaged after byte %d, so the rows that Healer saved in the rest of that file cannot be read", f.path, at),
-		Hint: "restore the file from a backup, or truncate a copy of it at that byte to read the rows saved before the damage",
-	}
+	return codes.New("repair_damaged").Errorf("%s is damaged after byte %d, "+
+		"so the rows that Healer saved in the rest of that file cannot be read", f.path, at)
 }

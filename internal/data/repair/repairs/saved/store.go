@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/data/repair/gate"
 	"healer/internal/file/atomicfile"
 	"healer/topology"
@@ -85,11 +85,9 @@ func (s *Store) reserve(more int64, isNew bool) error {
 		}
 	}
 	if s.used+more > s.MaxBytes {
-		return &topology.Fault{
-			Code: "repairs_full", Hint: "raise repairs.max_bytes, or move files that you no longer need out of that directory",
-			Err: fmt.Errorf("no rows are repaired, because their old versions cannot be saved: directory %s has reached repairs.max_bytes (%d bytes used, %d more needed, limit %d)",
-				s.Dir, s.used, more, s.MaxBytes),
-		}
+		return codes.New("repairs_full").
+			Errorf("no rows are repaired, because their old versions cannot be saved: directory %s has reached "+
+				"repairs.max_bytes (%d bytes used, %d more needed, limit %d)", s.Dir, s.used, more, s.MaxBytes)
 	}
 	s.used += more
 	return nil
@@ -102,10 +100,8 @@ func unsaved(err error) error {
 	if errors.Is(err, errNoDirectory) {
 		hint = "set XDG_STATE_HOME to a directory that this user can write to"
 	}
-	return &topology.Fault{
-		Code: "repair_not_saved", Hint: hint,
-		Err: fmt.Errorf("no rows are repaired, because their old versions cannot be saved: %w", err),
-	}
+	return codes.New("repair_not_saved").Remedy(hint).
+		Errorf("no rows are repaired, because their old versions cannot be saved: %w", err)
 }
 
 func pathOf(dir, id string) string { return filepath.Join(dir, id+suffix) }
