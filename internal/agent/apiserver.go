@@ -9,18 +9,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"healer/api"
+	"healer/internal/agent/status"
 	"healer/internal/file/secretfile"
 	"healer/internal/file/tlsfile"
 	"healer/topology"
 )
 
 // openAPI creates the HTTP server that shows the agent's state and receives operators' commands.
-func (a *Agent) openAPI(context.Context, Options) (err error) {
-	token, err := tokenIn("api.token_file", a.cfg.API.TokenFile)
+func (a *agent) openAPI(context.Context) (err error) {
+	token, err := tokenIn("api.token_file", a.Config.API.TokenFile)
 	if err != nil {
 		return err
 	}
-	reader, err := tokenIn("api.reader_token_file", a.cfg.API.ReaderTokenFile)
+	reader, err := tokenIn("api.reader_token_file", a.Config.API.ReaderTokenFile)
 	if err != nil {
 		return err
 	}
@@ -28,24 +29,25 @@ func (a *Agent) openAPI(context.Context, Options) (err error) {
 	if err != nil {
 		return err
 	}
-	s := apiSource{a, a.role}
+	s := apiSource{&a.working, a.role}
 	a.api, err = api.New(api.Options{
 		Addr: a.listenAddrs.api.Bind.String(), Source: s, Recoveries: s, Plans: s, Repairs: s,
-		Events: eventSource{a.bus}, Steering: s, Token: token, ReaderToken: reader, TLS: over, Log: a.log.With("component", "api"),
-		Collectors: []prometheus.Collector{a.reporter.tally},
+		Events: eventSource{a.bus}, Steering: s, Token: token, ReaderToken: reader, TLS: over,
+		Log:        a.Log.With("component", "api"),
+		Collectors: []prometheus.Collector{a.reporter.Tally},
 	})
 	return err
 }
 
 // serve starts the API. On shutdown the API is closed after the jobs, so it answers for as long as they run.
-func (a *Agent) serve(ctx context.Context, _ Options) error {
+func (a *agent) serve(ctx context.Context) error {
 	a.onClose("API", a.api.Stop)
 	a.onClose("work", a.closeWork)
 	return a.api.Start(ctx)
 }
 
-// tokenIn returns a function that reads a token from file. key is the configuration key, for error messages. The file is read
-// on every call, so it can be replaced while the agent runs.
+// tokenIn returns a function that reads a token from file. key is the configuration key, for error messages. The file
+// is read on every call, so it can be replaced while the agent runs.
 func tokenIn(key, file string) (api.TokenSource, error) {
 	read := func() (string, error) {
 		if file == "" {
@@ -56,15 +58,16 @@ func tokenIn(key, file string) (api.TokenSource, error) {
 	if _, err := read(); err != nil {
 		return nil, &topology.Fault{
 			Class: topology.Permanent, Code: "api_token", Err: fmt.Errorf("cannot read the API token: %w", err),
-			Hint: "write a token into the file that `" + key + "` names, and make it readable only by the agent's user; `healer secure` creates one",
+			Hint: "write a token into the file that `" + key + "` names, and make it readable only by the agent's " +
+				"user; `healer secure` creates one",
 		}
 	}
 	return read, nil
 }
 
 // apiTLS returns the API's TLS settings, or nil if it is served without TLS.
-func (a *Agent) apiTLS() (*api.TLS, error) {
-	t := a.cfg.API.TLS
+func (a *agent) apiTLS() (*api.TLS, error) {
+	t := a.Config.API.TLS
 	if !t.On() {
 		return nil, nil //nolint:nilnil // as api.Options expects it
 	}
@@ -83,30 +86,16 @@ func (a *Agent) apiTLS() (*api.TLS, error) {
 }
 
 // certificate opens the TLS files of an endpoint, and adds them to the certificates that the status shows.
-func (a *Agent) certificate(endpoint string, f tlsfile.Files) (*tlsfile.Source, error) {
+func (a *agent) certificate(endpoint string, f tlsfile.Files) (*tlsfile.Source, error) {
 	src, err := tlsfile.Open(f)
 	if err != nil {
 		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: endpoint + "_tls", Err: fmt.Errorf("cannot load the TLS files for %s: %w", endpoint, err),
-			Hint: "check the files under `" + endpoint + ".tls`: they must be in PEM format, and the key must be readable only by the agent's user",
+			Class: topology.Permanent, Code: endpoint + "_tls",
+			Err: fmt.Errorf("cannot load the TLS files for %s: %w", endpoint, err),
+			Hint: "check the files under `" + endpoint + ".tls`: they must be in PEM format, " +
+				"and the key must be readable only by the agent's user",
 		}
 	}
-	a.certificates = append(a.certificates, endpointCertificate{endpoint, src})
+	a.certificates = append(a.certificates, status.Certificate{Endpoint: endpoint, Files: src})
 	return src, nil
-}
-
-// endpointCertificate is the certificate that the agent presents at an endpoint.
-type endpointCertificate struct {
-	endpoint string
-	src      *tlsfile.Source
-}
-
-// status returns the certificate's expiry, and any problem with its files.
-func (d endpointCertificate) status() api.Certificate {
-	s := d.src.Status()
-	out := api.Certificate{Door: d.endpoint, NotAfter: s.NotAfter}
-	if s.Problem != nil {
-		out.Problem = s.Problem.Error()
-	}
-	return out
 }

@@ -8,15 +8,15 @@ import (
 	"healer/internal/setup/listen"
 )
 
-// listenAddrs are the addresses at which the agent listens. They may differ from the addresses in the configuration file, which
-// are those that other hosts connect to.
+// listenAddrs are the addresses at which the agent listens. They may differ from the addresses in the configuration
+// file, which are those that other hosts connect to.
 type listenAddrs struct {
 	gossip, api, client, route listen.Place
 }
 
 // resolveListenAddrs determines the addresses to listen at, before any port is opened.
-func (a *Agent) resolveListenAddrs(ctx context.Context, _ Options) error {
-	m := listen.Member{Name: a.node}
+func (a *agent) resolveListenAddrs(ctx context.Context) error {
+	m := listen.Member{Name: a.Node}
 	if a.self.Listen != "" {
 		var err error
 		m.Listen, err = netip.ParseAddr(a.self.Listen)
@@ -38,8 +38,8 @@ func (a *Agent) resolveListenAddrs(ctx context.Context, _ Options) error {
 			continue // an external NATS
 		}
 		var others []string
-		for _, w := range a.cfg.Members() {
-			if at := p.of(w); w.Name != a.node && at != "" {
+		for _, w := range a.Config.Members() {
+			if at := p.of(w); w.Name != a.Node && at != "" {
 				others = append(others, at)
 			}
 		}
@@ -50,7 +50,7 @@ func (a *Agent) resolveListenAddrs(ctx context.Context, _ Options) error {
 		}
 	}
 	if a.listenAddrs.gossip.Widened {
-		a.log.Warn("the agent's host name resolves to a loopback address here, so the agent listens on all addresses",
+		a.Log.Warn("the agent's host name resolves to a loopback address here, so the agent listens on all addresses",
 			"address", a.self.Gossip, "found_at", a.listenAddrs.gossip.Reached,
 			"remedy", "to listen on one address only, map the host name to that address in this host's /etc/hosts")
 	}

@@ -31,14 +31,14 @@ func TestPlaces(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a := &Agent{env: &env{cfg: cfg, node: name, log: slog.New(slog.NewTextHandler(&log, nil))}, self: self, host: listen.Host{
+		a := &agent{Options: Options{Config: cfg, Node: name, Log: slog.New(slog.NewTextHandler(&log, nil))}, self: self, host: listen.Host{
 			Lookup: func(_ context.Context, name string) ([]netip.Addr, error) {
 				return []netip.Addr{netip.MustParseAddr(names[name])}, nil
 			},
 			Toward: func(context.Context, netip.Addr) (netip.Addr, error) { return netip.MustParseAddr("10.0.0.1"), nil },
 			Has:    func(context.Context, netip.Addr) error { return errors.New("it is another host's") },
 		}}
-		if err := a.resolveListenAddrs(t.Context(), Options{}); err != nil {
+		if err := a.resolveListenAddrs(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		return a.listenAddrs

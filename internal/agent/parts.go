@@ -2,183 +2,113 @@ package agent
 
 import (
 	"context"
-	"fmt"
-	"time"
+	"slices"
 
-	"healer/api"
-	"healer/detector"
-	"healer/detector/gossip"
-	"healer/events"
-	"healer/events/natsbus"
-	"healer/internal/agent/hooks"
-	"healer/internal/file/tlsfile"
-	"healer/internal/setup/broker"
-	"healer/postgres/probe"
+	"healer/control"
+	"healer/executor"
+	"healer/internal/agent/datadir"
+	"healer/internal/agent/memory"
+	"healer/internal/agent/roledriver"
+	"healer/internal/agent/tracing"
+	"healer/internal/setup/engines"
+	"healer/internal/sql/keyset"
+	"healer/postgres"
+	"healer/postgres/engine"
+	"healer/topology"
 )
 
-// lastEvents is how long a stopping agent waits for the stream to accept its last events. If all agents stop at the same time,
-// no stream is available, and the events stay in the outbox until the next start.
-const lastEvents = time.Second
+func (a *agent) openDir(ctx context.Context) (err error) {
+	a.dir, err = datadir.Open(a.DataDir, a.Config.Cluster, a.Node)
+	if err != nil {
+		return err
+	}
+	a.onClose("data directory", func(context.Context) error { a.dir.Close(); return nil })
+	a.memory, err = memory.Open(a.dir.File("memory.json"), a.Log)
+	if err != nil {
+		return err
+	}
+	a.memory.Ends.Grown = a.passes.Written
+	a.onClose("memory", func(context.Context) error { a.memory.Save(); return nil })
+	a.spill, err = a.dir.Sub("spill")
+	if err != nil {
+		return err
+	}
+	if err := keyset.RemoveSpilled(a.spill); err != nil {
+		return datadir.Fault("data_dir", "make the data directory writable for this user", err)
+	}
+	journal, err := a.dir.Sub("journal")
+	if err != nil {
+		return err
+	}
+	a.journal, err = executor.OpenJournal(journal, 0, 0)
+	if err != nil {
+		return datadir.Fault("journal", "make the data directory writable for this user", err)
+	}
+	a.onClose("journal", func(context.Context) error { return a.journal.Close() })
+	a.tracer = tracing.Start(ctx, tracing.Options{
+		Settings: a.Tracing, Cluster: a.Config.Cluster, Version: a.Version, Log: a.Log,
+	})
+	a.onClose("tracing", a.tracer.Stop)
+	return nil
+}
 
-// openEvents starts the embedded NATS server, unless an external one is configured, and connects to NATS. It does not wait for
-// the NATS cluster or the stream to be ready.
-func (a *Agent) openEvents(ctx context.Context, _ Options) (err error) {
-	dial := broker.Dial(a.cfg, "healer-"+a.node)
-	dial.Log = a.log
-	if a.cfg.EmbeddedNATS() && a.self.NATS.Client != "" {
-		if err := a.openBroker(ctx); err != nil {
-			return err
+func (a *agent) openServers(context.Context) error {
+	a.servers = map[string]*postgres.Server{}
+	a.onClose("connections", func(context.Context) error {
+		for _, s := range a.servers {
+			s.Close()
 		}
-	}
-	if a.broker != nil {
-		dial.InProcess = a.broker
-	}
-	outbox, err := a.dir.sub("outbox")
-	if err != nil {
-		return err
-	}
-	a.bus, err = natsbus.Connect(ctx, natsbus.Options{
-		DialOptions: dial, Agent: a.node, Replicas: min(3, len(a.brokers())), Dir: outbox,
+		return nil
 	})
-	if err != nil {
-		return err
-	}
-	a.reporter = &reporter{env: a.env, bus: a.bus, tally: api.NewTally()}
-	a.onClose("events", func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, lastEvents)
-		defer cancel()
-		return a.bus.Close(ctx)
-	})
-	return nil
-}
-
-// openHooks starts the operators' hooks.
-func (w *work) openHooks(ctx context.Context, _ Options) (err error) {
-	w.hooks, err = hooks.Start(ctx, hooks.Options{
-		Bus: w.bus, Agent: w.node, Hooks: w.cfg.Hooks, Log: w.log.With("component", "hooks"),
-	})
-	if err != nil {
-		return err
-	}
-	w.onClose("hooks", func(context.Context) error { w.hooks.Stop(); return nil })
-	return nil
-}
-
-func (a *Agent) openBroker(ctx context.Context) error {
-	store, err := a.dir.sub("jetstream")
-	if err != nil {
-		return err
-	}
-	access := natsbus.Authentication{TokenFile: a.cfg.NATS.TokenFile, ReaderTokenFile: a.cfg.NATS.ReaderTokenFile, Shared: hooks.Names(a.cfg.Hooks)}
-	if t := a.cfg.NATS.TLS; t.CertFile != "" {
-		access.TLS, err = a.certificate("nats", tlsfile.Files{Cert: t.CertFile, Key: t.KeyFile, CA: t.CAFile})
+	for _, n := range a.Config.Nodes {
+		s, err := postgres.Open(n.Name, n.DSN)
 		if err != nil {
 			return err
 		}
+		a.servers[n.Name] = s
 	}
-	var routes []string
-	for _, route := range a.brokers() {
-		if route != a.self.NATS.Cluster {
-			routes = append(routes, route)
-		}
-	}
-	var members []string
-	for _, m := range a.cfg.Members() {
-		if m.NATS.Cluster != "" {
-			members = append(members, m.Name)
-		}
-	}
-	a.broker, err = natsbus.StartServer(ctx, natsbus.ServerOptions{
-		Node: a.node, Cluster: a.cfg.Cluster, Client: a.listenAddrs.client.Bind.String(), Route: a.listenAddrs.route.Bind.String(),
-		ClientAt: a.self.NATS.Client, RouteAt: a.self.NATS.Cluster, Routes: routes, Members: members,
-		StoreDir: store, Doors: access, Log: a.log,
-	})
-	if err != nil {
-		return err
-	}
-	a.onClose("NATS server", a.broker.Shutdown)
+	a.engine = engines.New(a.Config.Engine, a.memory.WithLinks(engine.Options{
+		Cluster: a.Config.Cluster, Servers: a.servers, Log: a.Log,
+	}))
+	a.onClose("engine", func(context.Context) error { a.engine.Close(); return nil })
 	return nil
 }
 
-// brokers returns the addresses at which the embedded NATS servers connect to each other. With an external NATS it returns one
-// empty string for each node.
-func (a *Agent) brokers() []string {
-	var routes []string
-	for i, m := range a.cfg.Members() {
-		if m.NATS.Cluster != "" || i < len(a.cfg.Nodes) {
-			routes = append(routes, m.NATS.Cluster)
-		}
+// openControl loads the operators' orders that this agent has stored.
+func (a *agent) openControl(context.Context) error {
+	path := a.dir.File("control.json")
+	var saved []control.Entry
+	if err := datadir.ReadJSON(path, &saved); err != nil {
+		return datadir.Fault("control",
+			"remove the file: this agent then gets the current pauses, "+
+				"approvals and maintenances from the other agents", err)
 	}
-	return routes
-}
-
-// openDetector starts gossip and probes.
-func (a *Agent) openDetector(ctx context.Context, _ Options) error {
-	d := a.cfg.Detection
-	var peers []gossip.Member
-	for _, m := range a.cfg.Members() {
-		peers = append(peers, gossip.Member{Name: m.Name, Addr: m.Gossip})
-	}
-	probers := map[string]detector.Prober{}
-	for _, n := range a.cfg.Nodes {
-		p, err := probe.New(n.DSN)
-		if err != nil {
-			return fmt.Errorf("node %s: %w", n.Name, err)
-		}
-		probers[n.Name] = a.yieldToShutdown(ctx, n, p)
-	}
-	var err error
-	a.gossip, err = gossip.New(gossip.Config{
-		Self: a.node, Cluster: a.cfg.Cluster, Members: peers, Build: a.version, ProbeInterval: d.Gossip.ProbeInterval,
-		Bind: a.listenAddrs.gossip.Bind, Reached: a.listenAddrs.gossip.Reached,
-		ProbeTimeout: d.Gossip.ProbeTimeout, GossipInterval: d.Gossip.Interval,
-		KeyFile: a.cfg.Gossip.Keys, OnConflict: a.onConflict, Control: a.control, Logs: a.memory.ends, Ballots: a.role.member,
-		Providers: a.engine, Log: a.log,
-	})
-	if err != nil {
-		return err
-	}
-	a.detector, err = detector.New(detector.Options{
-		Self: a.node, Members: a.cfg.Names(), Probers: probers, Gossip: a.gossip,
-		Rules: detector.Rules{
-			Quorum: detector.Quorum(d.Quorum), SilentAfter: d.SilentAfter,
-			EvidenceTTL: d.EvidenceTTL, StartupGrace: d.StartupGrace, FailoverGrace: d.FailoverGrace, Witnesses: a.cfg.WitnessNames(),
-			FlapAfter: d.FlapAfter, FlapWindow: d.FlapWindow, HoldDown: d.HoldDown, HoldDownMax: d.HoldDownMax,
-			Fixed: detector.Fixed(d.Fixed),
-		},
-		Suspended: func() map[string]detector.Suspension { return suspended(a.control) }, OnAgents: a.passes.now,
-		Timing: detector.Timing{ProbeInterval: d.ProbeInterval, ProbeTimeout: d.ProbeTimeout},
-		Prior:  a.memory.lives(), Log: a.log.With("component", "detector"),
-	})
-	if err != nil {
-		return err
-	}
-	if err := a.detector.Start(ctx); err != nil {
-		return err
-	}
-	// An agent announces a planned stop. Otherwise the other agents would count it as a member that has gone silent.
-	a.onClose("detector", a.detector.Leave)
+	a.control = control.NewStore(saved, func(es []control.Entry) error { return datadir.WriteJSON(path, es) })
 	return nil
 }
 
-// eventSource gives the API its streams of events from the bus.
-type eventSource struct{ bus events.Subscriber }
-
-// Events implements api.EventSource. Each reader gets its own subscription, which blocks until the reader takes the next event.
-func (s eventSource) Events(ctx context.Context, f events.Filter) (<-chan events.Event, error) {
-	out := make(chan events.Event)
-	stop, err := s.bus.Subscribe(ctx, f, func(e events.Event) {
-		select {
-		case out <- e:
-		case <-ctx.Done():
-		}
-	})
-	if err != nil {
-		return nil, err
+func (a *agent) openRole(context.Context) error {
+	a.role = &roledriver.Driver{
+		Node: a.Node, Witness: a.Witness, Engine: a.engine, Servers: a.servers,
+		Memory: a.memory, View: a.view, Passes: a.passes, Reporter: a.reporter, Log: a.Log,
 	}
-	context.AfterFunc(ctx, func() {
-		stop()
-		close(out)
-	})
-	return out, nil
+	a.member = a.role.Open(a.Config, a.dir)
+	return nil
+}
+
+func (a *agent) startRole(ctx context.Context) error {
+	a.role.Start(ctx)
+	a.onClose("role", a.role.Stop)
+	a.onClose("deployment", a.role.FinishSchemaChange)
+	return nil
+}
+
+// peers returns the names of the other nodes.
+func (a *agent) peers() []string {
+	return slices.DeleteFunc(a.Config.Names(), func(n string) bool { return n == a.Node })
+}
+
+// heldSlot returns the recovery slot that also retains WAL for the continuous comparison.
+func (a *agent) heldSlot() string {
+	return topology.RecoverySlotName(a.servers[a.Node].Database(), a.Node, a.peers()[0])
 }

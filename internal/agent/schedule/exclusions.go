@@ -153,3 +153,8 @@ func (t *Table) Yields(work Work, to Obstacle, present bool, now time.Time) bool
 	}
 	return Yields(work, to, now.Sub(t.obstacles[to]))
 }
+
+// YieldsToSchemaChange reports whether this kind of work has to wait for a schema change.
+func (t *Table) YieldsToSchemaChange(work Work, now time.Time) bool {
+	return t.Yields(work, SchemaChange, t.SchemaChanging(), now)
+}

@@ -26,3 +26,11 @@ func Next() <-chan time.Time { return time.After(Until(time.Now(), Slow)) }
 func After(now time.Time, pause time.Duration) time.Duration {
 	return pause + (Fast-time.Duration(now.Add(pause).UnixNano())%Fast)%Fast
 }
+
+// Signal wakes the reader of a channel with a buffer of one, unless a signal is already pending.
+func Signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

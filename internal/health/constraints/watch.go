@@ -55,6 +55,8 @@ type Options struct {
 	// Report gets all findings after each round.
 	Report func([]topology.Finding)
 	Log    *slog.Logger
+	// Note takes the result of each attempt at a job.
+	Note func(job string, err error)
 }
 
 // Watch checks the constraints of a node. Written and Unknown may be called at any time.
@@ -124,16 +126,19 @@ func (w *Watch) take() (written []bykey.RowSet, unknown map[topology.TableName]b
 
 // Run checks until ctx ends.
 func (w *Watch) Run(ctx context.Context) {
+	const job = "check the constraints"
 	defer w.hangUp()
 	for w.o.Report(findings(w.breaches)); postgres.Pause(ctx, w.o.Interval) == nil; w.o.Report(findings(w.breaches)) {
 		g, settled := w.o.Mesh()
 		if !settled {
 			w.hangUp()
+			w.o.Note(job, nil)
 			continue
 		}
 		before := slices.Clone(w.breaches)
 		if err := w.round(ctx, g); ctx.Err() == nil {
 			w.note("", err)
+			w.o.Note(job, err)
 		}
 		if !reflect.DeepEqual(before, w.breaches) {
 			w.o.Save(w.breaches)

@@ -73,6 +73,7 @@ func (r *rig) start(followed bool) (_ *constraints.Watch, stop func()) {
 	r.said = make(chan string, 10_000)
 	w := constraints.New(constraints.Options{
 		Server: r.servers["n1"], Interval: 100 * time.Millisecond, Log: slog.New(slog.NewTextHandler(r.Output(), nil)),
+		Note:       func(string, error) {},
 		Mesh:       func() (*mesh.Group, bool) { return nodes.Group(nodes.Observe(ctx)), true },
 		Replicated: func(ctx context.Context) ([]topology.TableName, error) { return r.engine.Received(ctx, "n1") },
 		Followed:   func(topology.TableName) bool { return followed },

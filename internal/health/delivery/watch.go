@@ -3,7 +3,6 @@ package delivery
 import (
 	"cmp"
 	"context"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -62,7 +61,8 @@ type Options struct {
 	Save  func(Saved)
 	// Report gets all findings after each look.
 	Report func([]topology.Finding)
-	Log    *slog.Logger
+	// Note takes the result of each attempt at a job.
+	Note func(job string, err error)
 }
 
 // Saved is what outlives the process.
@@ -90,8 +90,6 @@ type Watch struct {
 	copies    map[string]*subtables.CopyProgress
 	slots     map[string]*slot
 	strangers map[string]stranger
-	// problems has the last error of each kind of work.
-	problems sync.Map
 
 	mu    sync.Mutex
 	saved Saved
@@ -122,7 +120,7 @@ func (w *Watch) Run(ctx context.Context) {
 		loops.Go(func() {
 			for again := true; again; again = postgres.Pause(ctx, w.pause()) == nil {
 				if err := work(ctx); ctx.Err() == nil {
-					w.note(name, err)
+					w.o.Note("check whether all changes reach the subscribers ("+name+")", err)
 					w.report()
 				}
 			}
@@ -143,15 +141,6 @@ func (w *Watch) pause() time.Duration {
 		return w.o.Interval / 10
 	}
 	return w.o.Interval
-}
-
-// note logs an error unless it is the same as the last time.
-func (w *Watch) note(work string, err error) {
-	if err == nil {
-		w.problems.Delete(work)
-	} else if last, _ := w.problems.Swap(work, err.Error()); last != err.Error() {
-		w.o.Log.Warn("cannot check whether all changes reach the subscribers; will retry", "work", work, "error", err)
-	}
 }
 
 func (w *Watch) report() {

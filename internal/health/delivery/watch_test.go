@@ -81,7 +81,12 @@ func (r *rig) start() (stop func()) {
 	}}
 	r.said = make(chan string, 100_000)
 	w := delivery.New(delivery.Options{
-		Server: noting{r.servers["n1"], &r.slots}, Interval: 300 * time.Millisecond, Log: slog.New(slog.NewTextHandler(r.Output(), nil)),
+		Server: noting{r.servers["n1"], &r.slots}, Interval: 300 * time.Millisecond,
+		Note: func(job string, err error) {
+			if err != nil {
+				r.Log(job, err)
+			}
+		},
 		Mesh:     func() (*mesh.Group, bool) { return nodes.Group(nodes.Observe(ctx)), true },
 		Catalogs: func() int64 { return catalogs.Add(1) }, Unreceived: func() []subtables.Unreceived { return nil },
 		History: history.Open(r.engine, r.servers["n1"], "n1"), Replicas: r.engine.Replicas, Compare: once.Compare,

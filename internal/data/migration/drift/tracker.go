@@ -29,6 +29,8 @@ const (
 
 // nodeTracker keeps the state of one node up to date.
 type nodeTracker struct {
+	// failure is the result of the last attempt, which stands until the next.
+	failure error
 	state
 	// identity, end and pulse are the values from just before the schema's hash was last read.
 	identity topology.Identity
@@ -70,11 +72,12 @@ func (f *nodeTracker) look(ctx context.Context, r round, n topology.NodeState, e
 	_, publishes := publicationsOf(r.obs, n)
 	unlisted := publishes && f.unpublished == nil
 	if !r.force && (now.Before(f.notBefore) || !force && !unlisted && (!grown && !r.relist || now.Sub(f.asked) < r.every)) {
-		return false, nil
+		return false, f.failure
 	}
 	ctx, cancel := context.WithTimeout(ctx, readLimit)
 	defer cancel()
 	defer func() {
+		f.failure = err
 		if err != nil {
 			f.notBefore = time.Now().Add(min(max(r.every, readShare*time.Since(now)), longestPause))
 		}

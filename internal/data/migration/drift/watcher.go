@@ -2,7 +2,7 @@ package drift
 
 import (
 	"context"
-	"log/slog"
+	"errors"
 	"maps"
 	"reflect"
 	"slices"
@@ -26,7 +26,6 @@ type Options struct {
 	// Baseline lists the problems that existed when the agent first saw the nodes. It is the value that was last passed to Store.
 	Baseline Baseline
 	Store    func(Baseline)
-	Log      *slog.Logger
 }
 
 // Watcher keeps the current schemas of all nodes, and the problems that have appeared since the agent first saw the nodes. It is
@@ -35,11 +34,10 @@ type Watcher struct {
 	o       Options
 	changed chan struct{}
 
-	// looking is held during one poll of all nodes, and guards the three fields below it.
+	// looking is held during one poll of all nodes, and guards the two fields below it.
 	looking  sync.Mutex
 	trackers map[string]*nodeTracker
 	compared map[string]*catalog.Snapshot
-	failures map[string]string
 
 	mu     sync.Mutex
 	latest map[string]*catalog.Snapshot
@@ -50,7 +48,7 @@ type Watcher struct {
 // NewWatcher returns a Watcher that has not read anything yet.
 func NewWatcher(o Options) *Watcher {
 	w := &Watcher{
-		o: o, changed: make(chan struct{}, 1), trackers: map[string]*nodeTracker{}, failures: map[string]string{}, latest: map[string]*catalog.Snapshot{},
+		o: o, changed: make(chan struct{}, 1), trackers: map[string]*nodeTracker{}, latest: map[string]*catalog.Snapshot{},
 	}
 	for node := range o.Servers {
 		w.trackers[node] = &nodeTracker{}
@@ -58,23 +56,18 @@ func NewWatcher(o Options) *Watcher {
 	return w
 }
 
-// Run watches until ctx ends.
-func (w *Watcher) Run(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
-		w.look(ctx, false)
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-	}
+// Check reads the schemas that may have changed. It should be called about once a second.
+func (w *Watcher) Check(ctx context.Context) error {
+	_, err := w.look(ctx, false)
+	return err
 }
 
 // Refresh returns once Latest includes every change that was committed before the call, except on the nodes that it returns.
 // These could not be read, as when their schema keeps changing, and Latest still has an earlier schema of them.
-func (w *Watcher) Refresh(ctx context.Context) (unread []string) { return w.look(ctx, true) }
+func (w *Watcher) Refresh(ctx context.Context) (unread []string) {
+	unread, _ = w.look(ctx, true)
+	return unread
+}
 
 // Latest returns the last schema read from each node, without the objects in schema.local. A node's pointer stays the same until
 // its schema changes.
@@ -94,7 +87,7 @@ func (w *Watcher) Lasting(now time.Time) Report {
 	return w.ages.lasted(w.fresh, now)
 }
 
-func (w *Watcher) look(ctx context.Context, force bool) (unread []string) {
+func (w *Watcher) look(ctx context.Context, force bool) (unread []string, _ error) {
 	w.looking.Lock()
 	defer w.looking.Unlock()
 	r := round{Source: w.o.Source, obs: w.o.Observation(), every: w.o.Every, force: force, relist: len(w.fresh.Unpublished) > 0}
@@ -110,20 +103,16 @@ func (w *Watcher) look(ctx context.Context, force bool) (unread []string) {
 		}
 	}
 	if ctx.Err() != nil {
-		return unread
+		return unread, ctx.Err()
 	}
 	states := map[string]state{}
-	for i, n := range nodes {
-		if errs[i] != nil && errs[i].Error() != w.failures[n.Name] {
-			w.failures[n.Name] = errs[i].Error()
-			w.o.Log.Info("cannot read the schema", "node", n.Name, "error", errs[i])
-		}
+	for _, n := range nodes {
 		states[n.Name] = w.trackers[n.Name].state
 	}
 	if slices.Contains(read, true) || !maps.Equal(schemasOf(states), w.compared) {
 		w.judge(states)
 	}
-	return unread
+	return unread, errors.Join(errs...)
 }
 
 func (w *Watcher) judge(states map[string]state) {

@@ -70,7 +70,7 @@ func watch(t *testing.T, mesh *localpg.Mesh) {
 		return nil
 	})
 	w := drift.NewWatcher(drift.Options{
-		Source: source, Observation: func() topology.Observation { return obs }, End: func(string) topology.LSN { return 0 }, Store: func(drift.Baseline) {}, Log: log,
+		Source: source, Observation: func() topology.Observation { return obs }, End: func(string) topology.LSN { return 0 }, Store: func(drift.Baseline) {},
 	})
 	run("n1", "INSERT INTO t VALUES (1); INSERT INTO old VALUES (1); CREATE INDEX early ON t (id)")
 	w.Refresh(ctx)

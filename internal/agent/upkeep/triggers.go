@@ -1,0 +1,61 @@
+package upkeep
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+
+	"healer/config"
+	"healer/internal/agent/facts"
+	"healer/internal/data/migration/drift"
+	"healer/internal/data/migration/journal"
+	"healer/internal/workflow/schemachange"
+	"healer/planner"
+	"healer/postgres"
+)
+
+// Triggers installs or disables the event triggers that record schema changes, according to the configuration file.
+type Triggers struct {
+	Config  *config.Config
+	Servers map[string]*postgres.Server
+	Log     *slog.Logger
+	Schemas *drift.Watcher
+	// Primary returns the current primary; empty if there is none.
+	Primary func() string
+	// Acts reports whether this agent runs the plans of the cluster.
+	Acts func() bool
+}
+
+// Allowed is the condition of Keep.
+func (t *Triggers) Allowed(w planner.World) bool {
+	return t.Acts() && w.Orders.Policy.Mode != planner.ModeObserve && len(w.Orders.Paused) == 0
+}
+
+// Keep sets the triggers up on all nodes.
+func (t *Triggers) Keep(ctx context.Context, w planner.World) error {
+	m := schemachange.Journal(t.Config, t.Servers, w.Observation)
+	m.Primary = t.Primary()
+	m.Settings.Record = m.Settings.Record && w.Orders.Policy.Mode == planner.ModeAuto
+	switch changed, err := m.Connect(ctx); {
+	case err != nil, !changed:
+		return err
+	case m.Settings.Record && !journal.Recordable(m.Nodes):
+		t.Log.Warn("the event triggers do not record schema changes, " +
+			"because a node's PostgreSQL version cannot apply them safely; healer doctor names the version to install")
+	default:
+		t.Log.Info("the event triggers now match the configuration file", "recording", m.Settings.Record)
+	}
+	return nil
+}
+
+// Summary changes whenever Keep may have something to do. If migrations are recorded, that includes each schema change,
+// because a new table may need something of the apply workers.
+func (t *Triggers) Summary(w planner.World) string {
+	signs := map[string]string{}
+	for node, s := range t.Schemas.Latest() {
+		if s != nil && t.Config.Schema.Triggers {
+			signs[node] = s.Sign
+		}
+	}
+	return fmt.Sprint(facts.SubscriptionSummary(w.Observation), signs, t.Primary())
+}
