@@ -25,6 +25,7 @@ import (
 	"healer/internal/agent/status"
 	"healer/internal/agent/systemd"
 	"healer/internal/agent/tracing"
+	"healer/internal/codes"
 	"healer/internal/primary"
 	"healer/internal/setup/listen"
 	"healer/postgres"
@@ -106,8 +107,8 @@ type closer struct {
 // cannot start; later problems are shown in its status instead.
 func Run(ctx context.Context, o Options) error {
 	if len(o.Config.Nodes) == 1 {
-		return orders.Reject("single_node", "add a second node first: healer node add NAME --dsn DSN --dry-run",
-			"cluster %s has only one node", o.Config.Cluster)
+		return codes.New("single_node").Remedy("add a second node first: healer node add NAME --dsn DSN --dry-run").
+			Errorf("cluster %s has only one node", o.Config.Cluster)
 	}
 	a, err := open(ctx, o)
 	if err != nil {

@@ -4,15 +4,14 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"healer/api"
 	"healer/internal/agent/status"
+	"healer/internal/codes"
 	"healer/internal/file/secretfile"
 	"healer/internal/file/tlsfile"
-	"healer/topology"
 )
 
 // openAPI creates the HTTP server that shows the agent's state and receives operators' commands.
@@ -56,11 +55,10 @@ func tokenIn(key, file string) (api.TokenSource, error) {
 		return secretfile.ReadWord(file)
 	}
 	if _, err := read(); err != nil {
-		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: "api_token", Err: fmt.Errorf("cannot read the API token: %w", err),
-			Hint: "write a token into the file that `" + key + "` names, and make it readable only by the agent's " +
-				"user; `healer secure` creates one",
-		}
+		return nil, codes.New("api_token").
+			Remedyf("write a token into the file that `%s` names, and make it readable only by the agent's user; "+
+				"`healer secure` creates one", key).
+			Errorf("cannot read the API token: %w", err)
 	}
 	return read, nil
 }
@@ -89,12 +87,10 @@ func (a *agent) apiTLS() (*api.TLS, error) {
 func (a *agent) certificate(endpoint string, f tlsfile.Files) (*tlsfile.Source, error) {
 	src, err := tlsfile.Open(f)
 	if err != nil {
-		return nil, &topology.Fault{
-			Class: topology.Permanent, Code: endpoint + "_tls",
-			Err: fmt.Errorf("cannot load the TLS files for %s: %w", endpoint, err),
-			Hint: "check the files under `" + endpoint + ".tls`: they must be in PEM format, " +
-				"and the key must be readable only by the agent's user",
-		}
+		return nil, codes.New(endpoint+"_tls").
+			Remedyf("check the files under `%s.tls`: they must be in PEM format, "+
+				"and the key must be readable only by the agent's user", endpoint).
+			Errorf("cannot load the TLS files for %s: %w", endpoint, err)
 	}
 	a.certificates = append(a.certificates, status.Certificate{Endpoint: endpoint, Files: src})
 	return src, nil

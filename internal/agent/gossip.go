@@ -12,24 +12,21 @@ import (
 	"healer/events"
 	"healer/internal/agent/observe"
 	"healer/internal/agent/orders"
+	"healer/internal/codes"
 	"healer/internal/data/server/access"
 	"healer/postgres"
 	"healer/postgres/probe"
-	"healer/topology"
 )
 
 // onConflict is called when two agents use the same name. If this agent is the one that gossip has refused, it stops,
 // because it could only do harm. Otherwise it publishes an event.
 func (a *agent) onConflict(k gossip.Conflict) {
 	if a.gossip.Status().Refused {
-		a.fail(&topology.Fault{
-			Class: topology.Conflict, Code: "name_in_use", Node: k.Name,
-			Err: fmt.Errorf("another agent, at %s and running since %s, already uses the name %s",
-				k.Holder.Addr, k.Holder.Since.UTC().Format(time.RFC3339), k.Name),
-			Hint: fmt.Sprintf("run only one agent per node: stop the other agent, or correct --node for this one; "+
-				"if %s has moved to this host, wait until its old agent has stopped",
-				k.Name),
-		})
+		a.fail(codes.New("name_in_use").On(k.Name).Conflict().
+			Remedyf("run only one agent per node: stop the other agent, or correct --node for this one; "+
+				"if %s has moved to this host, wait until its old agent has stopped", k.Name).
+			Errorf("another agent, at %s and running since %s, already uses the name %s",
+				k.Holder.Addr, k.Holder.Since.UTC().Format(time.RFC3339), k.Name))
 		return
 	}
 	a.reporter.Report(events.Fact{

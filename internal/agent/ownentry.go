@@ -1,10 +1,8 @@
 package agent
 
 import (
-	"fmt"
-
 	"healer/config"
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 // ownEntry returns this agent's entry in the configuration file, which is either a node or a witness.
@@ -17,23 +15,16 @@ func ownEntry(o Options) (config.Witness, error) {
 	case !o.Witness && isNode:
 		return n.Agent(), nil
 	case o.Witness && isNode:
-		return w, &topology.Fault{
-			Code: "not_a_witness", Hint: "omit --witness, or name a member that is listed under `witnesses`",
-			Err: fmt.Errorf("%q is a node of cluster %s, not a witness", o.Node, o.Config.Cluster),
-		}
+		return w, codes.New("not_a_witness").
+			Errorf("%q is a node of cluster %s, not a witness", o.Node, o.Config.Cluster)
 	case isWitness:
-		return w, &topology.Fault{
-			Code: "is_a_witness", Hint: "add --witness",
-			Err: fmt.Errorf("%q is a witness of cluster %s, not a node", o.Node, o.Config.Cluster),
-		}
+		return w, codes.New("is_a_witness").
+			Errorf("%q is a witness of cluster %s, not a node", o.Node, o.Config.Cluster)
 	case o.Witness:
-		return w, &topology.Fault{
-			Code: "witness_unknown", Hint: fmt.Sprintf("set --node to one of %v, or add the name under `witnesses`", o.Config.WitnessNames()),
-			Err: fmt.Errorf("witness %q is not in the configuration file of cluster %s", o.Node, o.Config.Cluster),
-		}
+		return w, codes.New("witness_unknown").
+			Remedyf("set --node to one of %v, or add the name under `witnesses`", o.Config.WitnessNames()).
+			Errorf("witness %q is not in the configuration file of cluster %s", o.Node, o.Config.Cluster)
 	}
-	return w, &topology.Fault{
-		Code: "node_unknown", Hint: fmt.Sprintf("set --node to one of %v", o.Config.Names()),
-		Err: fmt.Errorf("node %q is not in the configuration file of cluster %s", o.Node, o.Config.Cluster),
-	}
+	return w, codes.New("node_unknown").Remedyf("set --node to one of %v", o.Config.Names()).
+		Errorf("node %q is not in the configuration file of cluster %s", o.Node, o.Config.Cluster)
 }

@@ -10,6 +10,7 @@ import (
 	"healer/internal/agent/memory"
 	"healer/internal/agent/roledriver"
 	"healer/internal/agent/tracing"
+	"healer/internal/codes"
 	"healer/internal/setup/engines"
 	"healer/internal/sql/keyset"
 	"healer/postgres"
@@ -34,7 +35,7 @@ func (a *agent) openDir(ctx context.Context) (err error) {
 		return err
 	}
 	if err := keyset.RemoveSpilled(a.spill); err != nil {
-		return datadir.Fault("data_dir", "make the data directory writable for this user", err)
+		return codes.New("data_dir").Wrap(err)
 	}
 	journal, err := a.dir.Sub("journal")
 	if err != nil {
@@ -42,7 +43,7 @@ func (a *agent) openDir(ctx context.Context) (err error) {
 	}
 	a.journal, err = executor.OpenJournal(journal, 0, 0)
 	if err != nil {
-		return datadir.Fault("journal", "make the data directory writable for this user", err)
+		return codes.New("journal").Wrap(err)
 	}
 	a.onClose("journal", func(context.Context) error { return a.journal.Close() })
 	a.tracer = tracing.Start(ctx, tracing.Options{
@@ -79,9 +80,7 @@ func (a *agent) openControl(context.Context) error {
 	path := a.dir.File("control.json")
 	var saved []control.Entry
 	if err := datadir.ReadJSON(path, &saved); err != nil {
-		return datadir.Fault("control",
-			"remove the file: this agent then gets the current pauses, "+
-				"approvals and maintenances from the other agents", err)
+		return codes.New("control").Wrap(err)
 	}
 	a.control = control.NewStore(saved, func(es []control.Entry) error { return datadir.WriteJSON(path, es) })
 	return nil

@@ -9,7 +9,6 @@ import (
 	"healer/config"
 	"healer/executor"
 	"healer/internal/agent/audit"
-	"healer/internal/agent/datadir"
 	"healer/internal/agent/facts"
 	"healer/internal/agent/history"
 	"healer/internal/agent/hooks"
@@ -24,6 +23,7 @@ import (
 	"healer/internal/agent/status"
 	"healer/internal/agent/steer"
 	"healer/internal/agent/upkeep"
+	"healer/internal/codes"
 	"healer/internal/data/migration/drift"
 	"healer/internal/data/repair/repairs"
 	"healer/internal/data/roles"
@@ -76,7 +76,7 @@ type work struct {
 func (a *agent) openWork(ctx context.Context) error {
 	dir, err := filepath.Abs(a.dir.Path)
 	if err != nil {
-		return datadir.Fault("data_dir", "set --data-dir to an absolute path", err)
+		return codes.New("data_dir").Remedy("set --data-dir to an absolute path").Wrap(err)
 	}
 	w := &work{
 		table:    schedule.New(a.Config.Cluster, member.NeedsChoice),

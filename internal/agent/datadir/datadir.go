@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"healer/internal/codes"
 	"healer/internal/file/atomicfile"
-	"healer/topology"
 )
 
 // Dir is an agent's data directory. It holds agent.json, a lock file that keeps a second agent out, and the files of
@@ -30,22 +30,21 @@ type owner struct {
 // Open creates or reuses an agent's data directory. It fails if the directory belongs to another agent or is in use.
 func Open(path, cluster, node string) (*Dir, error) {
 	if err := atomicfile.MkdirAll(path); err != nil {
-		return nil, Fault("data_dir", "set --data-dir to a directory that this user can write to", err)
+		return nil, codes.New("data_dir").Remedy("set --data-dir to a directory that this user can write to").Wrap(err)
 	}
 	if err := keepPrivate(path); err != nil {
-		return nil, Fault("data_dir",
-			"set --data-dir to a directory that this user owns, and run: chmod 0700 "+path, err)
+		return nil, codes.New("data_dir").
+			Remedyf("set --data-dir to a directory that this user owns, and run: chmod 0700 %s", path).
+			Wrap(err)
 	}
 	lock, err := os.OpenFile(filepath.Join(path, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, Fault("data_dir", "set --data-dir to a directory that this user can write to", err)
+		return nil, codes.New("data_dir").Remedy("set --data-dir to a directory that this user can write to").Wrap(err)
 	}
 	// The kernel releases the lock when the process ends.
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		_ = lock.Close()
-		return nil, Fault("data_dir_in_use",
-			"stop the other agent, or give this one its own --data-dir",
-			fmt.Errorf("data directory %s is in use by another agent", path))
+		return nil, codes.New("data_dir_in_use").Errorf("data directory %s is in use by another agent", path)
 	}
 	d := &Dir{Path: path, lock: lock}
 	if err := d.claim(owner{Cluster: cluster, Node: node}); err != nil {
@@ -73,12 +72,10 @@ func (d *Dir) claim(want owner) error {
 	case err == nil && got == nil:
 		return WriteJSON(d.File("agent.json"), want)
 	case err != nil:
-		return Fault("data_dir", "restore agent.json or start with an empty --data-dir", err)
+		return codes.New("data_dir").Remedy("restore agent.json or start with an empty --data-dir").Wrap(err)
 	case *got != want:
-		return Fault("data_dir_foreign",
-			"set --data-dir to this agent's own directory, or to an empty one",
-			fmt.Errorf("data directory %s belongs to node %s of cluster %s, not to node %s of cluster %s",
-				d.Path, got.Node, got.Cluster, want.Node, want.Cluster))
+		return codes.New("data_dir_foreign").Errorf("data directory %s belongs to node %s of cluster %s, "+
+			"not to node %s of cluster %s", d.Path, got.Node, got.Cluster, want.Node, want.Cluster)
 	default:
 		return nil
 	}
@@ -91,7 +88,7 @@ func (d *Dir) File(name string) string { return filepath.Join(d.Path, name) }
 func (d *Dir) Sub(name string) (string, error) {
 	p := d.File(name)
 	if err := atomicfile.MkdirAll(p); err != nil {
-		return "", Fault("data_dir", "make the data directory writable for this user", err)
+		return "", codes.New("data_dir").Wrap(err)
 	}
 	return p, nil
 }
@@ -100,11 +97,6 @@ func (d *Dir) Sub(name string) (string, error) {
 func (d *Dir) Close() {
 	_ = syscall.Flock(int(d.lock.Fd()), syscall.LOCK_UN)
 	_ = d.lock.Close()
-}
-
-// Fault returns the error for a directory or a file that the agent cannot use.
-func Fault(code, hint string, err error) error {
-	return &topology.Fault{Class: topology.Permanent, Code: code, Hint: hint, Err: err}
 }
 
 // ReadJSON reads a file. If there is none, into stays as it is.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"healer/internal/codes"
 	"healer/internal/file/disk"
 	"healer/internal/rules/walbudget"
 	"healer/planner"
@@ -118,11 +119,8 @@ func (s walSettings) judge(space disk.Space, own topology.NodeState) *WALReading
 	if !space.Filling(most.RetainedBytes, s.MaxWAL) {
 		return r
 	}
-	f := topology.Finding{
-		Code:   "disk_filling",
-		Detail: fmt.Sprintf("the disk that holds pg_wal on %s has only %d MiB free", own.Name, space.Free>>20),
-		Remedy: "free space on that disk: PostgreSQL stops when it is full",
-	}
+	f := codes.New("disk_filling").
+		Findingf("the disk that holds pg_wal on %s has only %d MiB free", own.Name, space.Free>>20)
 	if most.RetainedBytes > s.MaxWAL {
 		f.Detail += fmt.Sprintf(", and slot %s retains %d MiB", most.Name, most.RetainedBytes>>20)
 		if s.Oldest != "" {

@@ -3,7 +3,6 @@ package hooks
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"strconv"
 	"strings"
@@ -15,7 +14,7 @@ import (
 	"healer/config"
 	"healer/events"
 	"healer/events/natsbus"
-	"healer/topology"
+	"healer/internal/codes"
 )
 
 const (
@@ -86,7 +85,7 @@ func open(o Options) (*Hooks, error) {
 		k := &hook{Hook: api.Hook{Name: strconv.Itoa(i+1) + ":" + c.On + string(c.Service)}, on: c.On}
 		k.log = o.Log.With("hook", k.Name)
 		if err := k.open(c, o.Agent); err != nil {
-			return nil, &topology.Fault{Code: "hook_unusable", Hint: hintOf(c), Err: fmt.Errorf("hooks[%d]: %w", i, err)}
+			return nil, codes.New("hook_unusable").Remedy(hintOf(c)).Errorf("hooks[%d]: %w", i, err)
 		}
 		h.all = append(h.all, k)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"healer/detector"
 	"healer/internal/agent/datadir"
+	"healer/internal/codes"
 	"healer/planner"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -56,8 +57,7 @@ func Open(path string, log *slog.Logger) (*Memory, error) {
 	m := &Memory{path: path, log: log}
 	err := datadir.ReadJSON(path, &m.state)
 	if err != nil {
-		return nil, datadir.Fault("memory",
-			"remove the file: the agent collects this information again from the nodes that are up", err)
+		return nil, codes.New("memory").Wrap(err)
 	}
 	if m.state.Nodes == nil {
 		m.state.Nodes = map[string]topology.Memory{}

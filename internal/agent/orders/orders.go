@@ -2,7 +2,6 @@
 package orders
 
 import (
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -12,9 +11,9 @@ import (
 	"healer/config"
 	"healer/control"
 	"healer/detector"
+	"healer/internal/codes"
 	"healer/internal/workflow/member"
 	"healer/planner"
-	"healer/topology"
 )
 
 // Orders reports what operators allow, according to the configuration file and the commands that are in force.
@@ -145,13 +144,8 @@ func (ord *Orders) EndCancellations(nodes []string) {
 	}
 }
 
-// Reject returns the error with which an operator's command is rejected.
-func Reject(code, hint, format string, args ...any) error {
-	return &topology.Fault{Class: topology.Permanent, Code: code, Hint: hint, Err: fmt.Errorf(format, args...)}
-}
-
 // UnknownNode rejects a command for a node that the configuration does not have.
 func UnknownNode(c *config.Config, node string) error {
-	return Reject("node_unknown", "name one of "+strings.Join(c.Names(), ", "),
-		"node %q is not in the configuration file of cluster %s", node, c.Cluster)
+	return codes.New("node_unknown").Remedyf("name one of %s", strings.Join(c.Names(), ", ")).
+		Errorf("node %q is not in the configuration file of cluster %s", node, c.Cluster)
 }

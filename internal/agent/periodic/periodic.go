@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"healer/internal/codes"
 	"healer/planner"
 	"healer/topology"
 )
@@ -190,11 +190,9 @@ func (r *Runner) extend(was series, job string, err error) series {
 		r.Log.Warn("cannot "+job+"; will retry", "error", err)
 	case s.count >= minFailures && time.Since(s.since) >= patience:
 		why, hint := topology.Explained(err)
-		s.finding = topology.Finding{
-			Code:   "job_failing",
-			Detail: fmt.Sprintf("the agent of %s cannot %s: %s", r.Agent, job, strings.Join(strings.Fields(why), " ")),
-			Remedy: cmp.Or(hint, "run healer doctor, and remove the cause of the error; the agent keeps trying"),
-		}
+		s.finding = codes.New("job_failing").
+			Remedy(cmp.Or(hint, codes.Remedy("job_failing"))).
+			Findingf("the agent of %s cannot %s: %s", r.Agent, job, strings.Join(strings.Fields(why), " "))
 	}
 	if s.finding.Code != "" && s.finding.Code != was.finding.Code {
 		r.Log.Error(s.finding.Detail, "remedy", s.finding.Remedy)

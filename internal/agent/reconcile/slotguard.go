@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	"healer/events"
 	"healer/internal/agent/publish"
+	"healer/internal/codes"
 	"healer/planner"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -60,11 +60,9 @@ func (g *SlotGuard) warn(near []planner.SlotRelease) {
 	var f *topology.Finding
 	g.warned = slots
 	if len(slots) > 0 {
-		f = &topology.Finding{
-			Code: "wal_near_limit", Remedy: remedy,
-			Detail: fmt.Sprintf("the WAL that %s retains for %s has reached half of the limit",
-				g.Node, strings.Join(nodes, " and ")),
-		}
+		f = new(codes.New("wal_near_limit").Remedy(remedy).
+			Findingf("the WAL that %s retains for %s has reached half of the limit",
+				g.Node, strings.Join(nodes, " and ")))
 	}
 	g.finding.Store(f)
 }

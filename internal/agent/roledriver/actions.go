@@ -11,13 +11,13 @@ import (
 	"healer/events"
 	"healer/internal/agent/datadir"
 	"healer/internal/agent/reconcile"
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/server/access"
 	"healer/internal/primary"
 	"healer/internal/primary/election"
 	"healer/internal/primary/role"
 	"healer/postgres"
-	"healer/topology"
 )
 
 // dispatch carries out an action of the role, or starts it if it takes time.
@@ -86,7 +86,7 @@ func (r *Driver) perform(ctx context.Context, a role.Action) role.Result {
 	res := role.Result{ID: a.ID}
 	err := r.onMesh(ctx, a, &res)
 	if err != nil && ctx.Err() != nil {
-		err = &topology.Fault{Class: topology.Transient, Code: "deadline", Err: err}
+		err = codes.New("deadline").Transient().Wrap(err)
 	}
 	res.Err = err
 	return res
@@ -203,7 +203,7 @@ func (r *Driver) setStandbyNames(ctx context.Context, names string, strangers []
 	case err != nil:
 		return err
 	case why != "":
-		return topology.Faultf(topology.Permanent, "quorum_unset", "%s", why)
+		return codes.New("quorum_unset").Errorf("%s", why)
 	}
 	if err := access.SetStandbyNames(ctx, s, names, r.switches[r.Node].Reload); err != nil {
 		return err

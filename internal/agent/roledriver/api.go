@@ -9,6 +9,7 @@ import (
 	"healer/api"
 	"healer/internal/agent/orders"
 	"healer/internal/agent/schedule"
+	"healer/internal/codes"
 	"healer/internal/concurrent/beat"
 	"healer/internal/primary"
 	"healer/internal/primary/election"
@@ -83,8 +84,8 @@ func (r *Driver) Switchover(ctx context.Context, req api.SwitchoverRequest) (api
 	case req.Node != "" && !known:
 		return api.Switched{}, orders.UnknownNode(r.config(), req.Node)
 	case req.Force && req.Node == "":
-		return api.Switched{}, orders.Reject("bad_request",
-			"name the node that should become the primary", "`force` needs a node")
+		return api.Switched{}, codes.New("bad_request").Remedy("name the node that should become the primary").
+			Errorf("`force` needs a node")
 	case !req.DryRun:
 		r.Log.Info("switchover is requested", "to", req.Node, "force", req.Force, "by", req.By, "reason", req.Reason)
 	}
@@ -96,8 +97,8 @@ func (r *Driver) Switchover(ctx context.Context, req api.SwitchoverRequest) (api
 			From: got.From, To: got.To, Paused: api.Duration(got.Paused), MayLose: got.MayLose, DryRun: req.DryRun,
 		}, got.Err
 	case <-ctx.Done():
-		return api.Switched{}, orders.Reject("no_primary",
-			"see `healer status` for its outcome", "the switchover is still running")
+		return api.Switched{}, codes.New("no_primary").Remedy("see `healer status` for its outcome").
+			Errorf("the switchover is still running")
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"healer/config"
 	"healer/internal/agent/observe"
+	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/migration/agreed"
 	"healer/internal/workflow/schemachange"
@@ -61,11 +62,8 @@ func (src *Source) readLateRows(ctx context.Context, obs topology.Observation) m
 	found := map[string][]topology.Finding{}
 	for i, n := range nodes {
 		if slices.ContainsFunc(marks[i], unchecked) {
-			found[n.Name] = []topology.Finding{{
-				Code:   "late_rows",
-				Detail: "rows that were written during a migration may differ until agents have checked them",
-				Remedy: "wait a few seconds; if this persists: healer schema sync --dry-run",
-			}}
+			found[n.Name] = []topology.Finding{codes.New("late_rows").
+				Findingf("rows that were written during a migration may differ until agents have checked them")}
 		}
 	}
 	return found

@@ -19,6 +19,7 @@ import (
 	"healer/internal/agent/reconcile"
 	"healer/internal/agent/roledriver"
 	"healer/internal/agent/schedule"
+	"healer/internal/codes"
 	"healer/internal/concurrent/beat"
 	"healer/internal/data/repair/repairs"
 	"healer/planner"
@@ -117,5 +118,5 @@ func notSaved(err error) error {
 	if _, ofFile := errors.AsType[*fs.PathError](err); ofFile {
 		hint = "check that the agent can write to its data directory"
 	}
-	return orders.Reject("not_saved", hint, "%w", err)
+	return codes.New("not_saved").Remedy(hint).Errorf("%w", err)
 }

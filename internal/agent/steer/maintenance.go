@@ -2,7 +2,6 @@ package steer
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"healer/control"
 	"healer/internal/agent/orders"
 	"healer/internal/agent/schedule"
+	"healer/internal/codes"
 	"healer/postgres"
 )
 
@@ -28,18 +28,15 @@ func (c *Controller) Maintenance(ctx context.Context, r api.MaintenanceRequest) 
 	case !slices.Contains(c.Config.Names(), r.Node):
 		return control.Entry{}, orders.UnknownNode(c.Config, r.Node)
 	case r.End && length != 0:
-		return control.Entry{}, orders.Reject("bad_request",
-			"give only one of them", "`for` and `end` cannot be used together")
+		return control.Entry{}, codes.New("bad_request").Remedy("give only one of them").
+			Errorf("`for` and `end` cannot be used together")
 	case !r.End && (length < time.Second || length > maxMaintenance):
-		return control.Entry{}, orders.Reject("bad_request",
-			fmt.Sprintf("give a duration between 1s and %s", maxMaintenance),
-			"maintenance duration %s is out of range", length)
+		return control.Entry{}, codes.New("bad_request").Remedyf("give a duration between 1s and %s", maxMaintenance).
+			Errorf("maintenance duration %s is out of range", length)
 	}
 	e := control.Entry{Kind: control.Maintenance, Subject: r.Node, By: r.By, Reason: r.Reason, Ended: r.End}
 	if _, on := c.Control.Get(e.Kind, e.Subject, now); r.End && !on {
-		return control.Entry{}, orders.Reject("not_in_maintenance",
-			"`healer status` shows which nodes are under maintenance",
-			"node %s is not under maintenance", r.Node)
+		return control.Entry{}, codes.New("not_in_maintenance").Errorf("node %s is not under maintenance", r.Node)
 	}
 	if !r.End {
 		e.Until = now.Add(length).UTC()
@@ -49,9 +46,9 @@ func (c *Controller) Maintenance(ctx context.Context, r api.MaintenanceRequest) 
 		return e, nil
 	}
 	if !r.End && c.Role.Primary() == r.Node && !c.Role.SchemaReplicated(ctx, r.Node, schedule.Handover) {
-		return control.Entry{}, orders.Reject("successor_behind",
-			"try again when `healer status` no longer shows the schema change",
-			"cannot start maintenance on the primary %s: "+
+		return control.Entry{}, codes.New("successor_behind").
+			Remedy("try again when `healer status` no longer shows the schema change").
+			Errorf("cannot start maintenance on the primary %s: "+
 				"one of its schema changes is still being replicated to the other nodes", r.Node)
 	}
 	set, err := c.Control.Set(e, now)

@@ -1,13 +1,12 @@
 package steer
 
 import (
-	"fmt"
 	"time"
 
 	"healer/api"
 	"healer/config"
 	"healer/control"
-	"healer/internal/agent/orders"
+	"healer/internal/codes"
 )
 
 // waiveQuorum handles the operator's order to let commits proceed without a quorum, which Healer never decides by
@@ -16,17 +15,15 @@ func (c *Controller) waiveQuorum(r api.SteerRequest, now time.Time) (commandResu
 	length := time.Duration(r.For)
 	switch {
 	case r.Node != "":
-		return commandResult{}, orders.Reject("bad_request",
-			"omit `node`", "`node` cannot be given: waiving the quorum always applies to all nodes")
+		return commandResult{}, codes.New("bad_request").Remedy("omit `node`").
+			Errorf("`node` cannot be given: waiving the quorum always applies to all nodes")
 	case length != 0 && (length < time.Second || length > maxPause):
-		return commandResult{}, orders.Reject("bad_request",
-			fmt.Sprintf("give a duration between 1s and %s, or omit `for`", maxPause),
-			"`for`: waiver duration %s is out of range", length)
+		return commandResult{}, codes.New("bad_request").
+			Remedyf("give a duration between 1s and %s, or omit `for`", maxPause).
+			Errorf("`for`: waiver duration %s is out of range", length)
 	case c.Config.Commit != config.CommitQuorum:
-		return commandResult{}, orders.Reject("commit_local",
-			"if you have set synchronous_standby_names yourself, see docs/quorum.md#a-setting-of-your-own",
-			"there is no quorum to waive: `commit` is not set to quorum, "+
-				"so Healer does not manage synchronous_standby_names")
+		return commandResult{}, codes.New("commit_local").Errorf("there is no quorum to waive: " +
+			"`commit` is not set to quorum, so Healer does not manage synchronous_standby_names")
 	}
 	e := control.Entry{Kind: control.QuorumWaiver}
 	until := "`healer quorum require`"
@@ -43,8 +40,7 @@ func (c *Controller) waiveQuorum(r api.SteerRequest, now time.Time) (commandResu
 
 func (c *Controller) requireQuorum(_ api.SteerRequest, now time.Time) (commandResult, error) {
 	if _, on := c.Control.Get(control.QuorumWaiver, "", now); !on {
-		return commandResult{}, orders.Reject("not_waived",
-			"`healer status` shows whether the quorum is waived", "the quorum is not waived")
+		return commandResult{}, codes.New("not_waived").Errorf("the quorum is not waived")
 	}
 	return commandResult{
 		[]control.Entry{{Kind: control.QuorumWaiver, Ended: true}}, "commits wait for a quorum again",

@@ -13,9 +13,9 @@ import (
 	"healer/internal/agent/orders"
 	"healer/internal/agent/questions"
 	"healer/internal/agent/schedule"
+	"healer/internal/codes"
 	"healer/internal/data/repair/repairs"
 	"healer/planner"
-	"healer/topology"
 )
 
 // orderLimit is how long an approval or an acknowledgement is valid.
@@ -39,8 +39,7 @@ func (c *Controller) Steer(_ context.Context, verb api.Verb, r api.SteerRequest)
 		api.WaiveQuorum: c.waiveQuorum, api.RequireQuorum: c.requireQuorum,
 	}[verb]
 	if !ok {
-		return control.Entry{}, "", orders.Reject("verb_unknown",
-			"see `healer help`", "the agent does not know the command %q", verb)
+		return control.Entry{}, "", codes.New("verb_unknown").Errorf("the agent does not know the command %q", verb)
 	}
 	now := time.Now()
 	out, err := do(r, now)
@@ -70,9 +69,9 @@ func (c *Controller) pause(r api.SteerRequest, now time.Time) (commandResult, er
 		return commandResult{}, err
 	}
 	if length != 0 && (length < time.Second || length > maxPause) {
-		return commandResult{}, orders.Reject("bad_request",
-			fmt.Sprintf("give a duration between 1s and %s, or omit `for` to pause until healer resume", maxPause),
-			"`for`: pause duration %s is out of range", length)
+		return commandResult{}, codes.New("bad_request").
+			Remedyf("give a duration between 1s and %s, or omit `for` to pause until healer resume", maxPause).
+			Errorf("`for`: pause duration %s is out of range", length)
 	}
 	e := control.Entry{Kind: control.Pause, Subject: r.Node}
 	until := "you run healer resume"
@@ -100,7 +99,7 @@ func (c *Controller) resume(r api.SteerRequest, now time.Time) (commandResult, e
 				}
 			}
 		}
-		return commandResult{}, orders.Reject("not_paused", hint, "healing%s is not paused", of(r.Node))
+		return commandResult{}, codes.New("not_paused").Remedy(hint).Errorf("healing%s is not paused", of(r.Node))
 	}
 	return commandResult{
 		[]control.Entry{{Kind: control.Pause, Subject: r.Node, Ended: true}},
@@ -113,23 +112,22 @@ func (c *Controller) approve(r api.SteerRequest, now time.Time) (commandResult, 
 		return c.approveRepair(r, now)
 	}
 	if mode := c.Orders.Policy().Mode; mode != planner.ModeAdvise {
-		return commandResult{}, orders.Reject("mode_"+string(mode),
-			"approvals are needed only with mode: advise", "there is nothing to approve in mode %s", mode)
+		return commandResult{}, codes.New("mode_"+string(mode)).Remedy("approvals are needed only with mode: advise").
+			Errorf("there is nothing to approve in mode %s", mode)
 	}
 	p, refusal, ok := c.planned(r.Recovery)
 	switch {
 	case !ok:
 		return commandResult{}, unknownRecovery(r.Recovery)
 	case refusal != nil && refusal.Reason != planner.ModeAdvises:
-		return commandResult{}, orders.Reject(string(refusal.Reason),
-			refusal.Remedy, "the %s of %s cannot be approved now: %s", p.Kind, p.Node, refusal.Why)
+		return commandResult{}, codes.New(string(refusal.Reason)).Remedy(refusal.Remedy).
+			Errorf("the %s of %s cannot be approved now: %s", p.Kind, p.Node, refusal.Why)
 	case p.Empty():
-		return commandResult{}, orders.Reject("nothing_to_do",
-			"see `healer status`", "the %s of %s has nothing to do", p.Kind, p.Node)
+		return commandResult{}, codes.New("nothing_to_do").Errorf("the %s of %s has nothing to do", p.Kind, p.Node)
 	case r.Plan != "" && r.Plan != p.Shape():
-		return commandResult{}, orders.Reject("plan_changed",
-			fmt.Sprintf("to approve the current plan: healer recovery approve %s --plan %s", p.ID, p.Shape()),
-			"the plan has changed since you saw it, and is now: %s", p.Summary())
+		return commandResult{}, codes.New("plan_changed").
+			Remedyf("to approve the current plan: healer recovery approve %s --plan %s", p.ID, p.Shape()).
+			Errorf("the plan has changed since you saw it, and is now: %s", p.Summary())
 	}
 	return commandResult{[]control.Entry{{
 		Kind: control.Approval, Subject: control.Plan{Node: p.Node, ID: p.ID, Shape: p.Shape()}.Subject(),
@@ -150,9 +148,8 @@ func (c *Controller) cancel(r api.SteerRequest, _ time.Time) (commandResult, err
 			answer = "the command will stop if it is still running"
 		}
 		if past.State == api.RecoveryVerified {
-			return commandResult{}, orders.Reject("recovery_over",
-				"see `healer recovery show "+r.Recovery+"`", "the %s of %s has already finished and is verified",
-				past.Kind, past.Node)
+			return commandResult{}, codes.New("recovery_over").Remedyf("see `healer recovery show %s`", r.Recovery).
+				Errorf("the %s of %s has already finished and is verified", past.Kind, past.Node)
 		}
 	}
 	if p, _, ok := c.planned(r.Recovery); ok {
@@ -160,12 +157,12 @@ func (c *Controller) cancel(r api.SteerRequest, _ time.Time) (commandResult, err
 		kind = string(p.Kind)
 	}
 	if kind == string(planner.Link) {
-		return commandResult{}, orders.Reject("bad_request", "`healer pause` prevents the next one from starting",
-			"the repair of a replication link cannot be cancelled: its subscription would stay disabled")
+		return commandResult{}, codes.New("bad_request").Remedy("`healer pause` prevents the next one from starting").
+			Errorf("the repair of a replication link cannot be cancelled: its subscription would stay disabled")
 	}
 	if kind == string(planner.Schema) {
-		return commandResult{}, orders.Reject("bad_request", "`healer pause` prevents the next one from starting",
-			"a schema change cannot be cancelled: the nodes would be left with different schemas")
+		return commandResult{}, codes.New("bad_request").Remedy("`healer pause` prevents the next one from starting").
+			Errorf("a schema change cannot be cancelled: the nodes would be left with different schemas")
 	}
 	if node == "" {
 		return commandResult{}, unknownRecovery(r.Recovery)
@@ -184,8 +181,9 @@ func (c *Controller) acknowledge(r api.SteerRequest, now time.Time) (commandResu
 	plan := control.Plan{Node: r.Node, ID: r.Recovery}
 	switch {
 	case (r.Node == "") == (r.Recovery == ""):
-		return commandResult{}, orders.Reject("bad_request",
-			"give the ID of the recovery, or the name of the failed node", "give exactly one of `recovery` and `node`")
+		return commandResult{}, codes.New("bad_request").
+			Remedy("give the ID of the recovery, or the name of the failed node").
+			Errorf("give exactly one of `recovery` and `node`")
 	case r.Node != "":
 		if err := c.known(r.Node); err != nil {
 			return commandResult{}, err
@@ -207,8 +205,8 @@ func (c *Controller) acknowledge(r api.SteerRequest, now time.Time) (commandResu
 		out.entries = append(out.entries, control.Entry{Kind: e.Kind, Subject: e.Subject, Ended: true})
 	}
 	if plan.ID == "" {
-		return commandResult{}, orders.Reject("nothing_to_acknowledge",
-			"see `healer status`", "there is no failed or cancelled recovery of %s", plan.Node)
+		return commandResult{}, codes.New("nothing_to_acknowledge").
+			Errorf("there is no failed or cancelled recovery of %s", plan.Node)
 	}
 	out.entries = append(out.entries, control.Entry{
 		Kind: control.Acknowledgement, Subject: plan.Subject(), Until: now.Add(orderLimit).UTC(),
@@ -233,17 +231,13 @@ func of(node string) string {
 }
 
 func unknownRecovery(id string) error {
-	return &topology.Fault{
-		Class: topology.Permanent, Code: "recovery_unknown",
-		Hint: "see `healer status` and `healer recovery history` for the ids",
-		Err:  fmt.Errorf("no recovery with the ID %q is planned or under way", id),
-	}
+	return codes.New("recovery_unknown").Errorf("no recovery with the ID %q is planned or under way", id)
 }
 
 func (c *Controller) approveRepair(r api.SteerRequest, now time.Time) (commandResult, error) {
 	if r.Recovery != "" {
-		return commandResult{}, orders.Reject("bad_request",
-			"give only one of them", "`repair` and `recovery` cannot be used together")
+		return commandResult{}, codes.New("bad_request").Remedy("give only one of them").
+			Errorf("`repair` and `recovery` cannot be used together")
 	}
 	e, err := c.Repairs.Approval(r.Repair, now)
 	return commandResult{[]control.Entry{e}, repairs.Approved}, err
@@ -252,29 +246,29 @@ func (c *Controller) approveRepair(r api.SteerRequest, now time.Time) (commandRe
 // keep handles an operator's command that says which node's rows to keep.
 func (c *Controller) keep(r api.SteerRequest, now time.Time) (commandResult, error) {
 	if r.Node == "" || r.Choice == "" {
-		return commandResult{}, orders.Reject("bad_request",
-			"take the value of `choice` from the refusal in the agent's status", "give both `node` and `choice`")
+		return commandResult{}, codes.New("bad_request").
+			Remedy("take the value of `choice` from the refusal in the agent's status").
+			Errorf("give both `node` and `choice`")
 	}
 	w := c.Snapshot()
 	open := questions.ChoicesIn(w.Observation).Named(r.Choice)
 	switch {
 	case open == nil:
-		return commandResult{}, orders.Reject("questions_changed",
-			"run healer status to see the duplicates that are open now",
-			"the duplicate rows that wait for a decision have changed, or the decision has already been made")
+		return commandResult{}, codes.New("questions_changed").
+			Errorf("the duplicate rows that wait for a decision have changed, or the decision has already been made")
 	case !slices.Contains(open.Nodes, r.Node):
-		return commandResult{}, orders.Reject("bad_request",
-			"name one of "+strings.Join(open.Nodes, ", "), "none of these duplicate rows comes from node %q", r.Node)
+		return commandResult{}, codes.New("bad_request").Remedyf("name one of %s", strings.Join(open.Nodes, ", ")).
+			Errorf("none of these duplicate rows comes from node %q", r.Node)
 	}
 	for _, e := range c.Control.Active(now) {
 		earlier := control.PlanOf(e.Subject)
 		if e.Kind == control.Choice && earlier.ID == r.Choice && earlier.Node != r.Node {
-			return commandResult{}, orders.Reject("already_chosen",
-				"see `healer status`", "an operator has already chosen to keep the rows of %s", earlier.Node)
+			return commandResult{}, codes.New("already_chosen").
+				Errorf("an operator has already chosen to keep the rows of %s", earlier.Node)
 		}
 	}
 	if refusal := w.ChoiceCase(r.Node, r.Choice).Refusal; refusal != nil {
-		return commandResult{}, orders.Reject(string(refusal.Reason), refusal.Remedy, "%s", refusal.Why)
+		return commandResult{}, codes.New(string(refusal.Reason)).Remedy(refusal.Remedy).Errorf("%s", refusal.Why)
 	}
 	expires := now.Add(schedule.MaxWait(schedule.OperatorChoice, schedule.RunningLinkPlan)).UTC()
 	return commandResult{

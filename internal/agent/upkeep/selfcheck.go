@@ -5,10 +5,10 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"strings"
 
 	"healer/internal/agent/periodic"
+	"healer/internal/codes"
 	"healer/internal/data/server/access"
 	"healer/internal/file/disk"
 	"healer/planner"
@@ -26,17 +26,14 @@ func GuardLocks(ctx context.Context, w planner.World, s *postgres.Server) error 
 		return err
 	}
 	h := found[0]
-	f := periodic.Found{
-		Code: "lock_taken",
-		Detail: fmt.Sprintf("process %d of role %s on %s has taken an advisory lock that Healer needs for recoveries",
-			h.PID, h.Role, s.Name()),
-		Remedy: fmt.Sprintf("on %s: SELECT pg_terminate_backend(%d)", s.Name(), h.PID),
-	}
+	f := codes.New("lock_taken").Remedyf("on %s: SELECT pg_terminate_backend(%d)", s.Name(), h.PID).
+		Findingf("process %d of role %s on %s has taken an advisory lock that Healer needs for recoveries",
+			h.PID, h.Role, s.Name())
 	if h.Ended {
 		f.Remedy = "Healer has terminated the session. If it keeps coming back, run on " + s.Name() +
 			": ALTER ROLE " + h.Role + " NOLOGIN"
 	}
-	return f
+	return periodic.Found(f)
 }
 
 // CheckDisk tests whether the agent could write to its data directory in an incident.
@@ -45,10 +42,7 @@ func CheckDisk(agent, dir string) error {
 	if err == nil {
 		return nil
 	}
-	return periodic.Found{
-		Code: "agent_disk", Detail: fmt.Sprintf("the agent of %s cannot write to %s: %v", agent, dir, err),
-		Remedy: "free space on that disk, or make the directory writable; the agent does not need a restart",
-	}
+	return periodic.Found(codes.New("agent_disk").Findingf("the agent of %s cannot write to %s: %v", agent, dir, err))
 }
 
 // CheckLogin opens a new session, as a recovery would. Existing sessions prove nothing, because they survive a password
@@ -64,12 +58,9 @@ func CheckLogin(ctx context.Context, agent string, s *postgres.Server) error {
 	if !known || f.Class != topology.Permanent && !untrusted {
 		return nil
 	}
-	return periodic.Found{
-		Code: "agent_login",
-		Detail: fmt.Sprintf("the agent of %s cannot log in to %s with a new connection, "+
-			"which it would need for a recovery: %s", agent, s.Name(), strings.Join(strings.Fields(f.Err.Error()), " ")),
-		Remedy: "correct the password file or certificates on the agent's host, " +
-			"or the role and pg_hba.conf on " + s.Name() +
-			"; restart the agent only if you change the dsn itself",
-	}
+	return periodic.Found(codes.New("agent_login").
+		Remedyf("correct the password file or certificates on the agent's host, or the role and pg_hba.conf on %s; "+
+			"restart the agent only if you change the dsn itself", s.Name()).
+		Findingf("the agent of %s cannot log in to %s with a new connection, which it would need for a recovery: %s",
+			agent, s.Name(), strings.Join(strings.Fields(f.Err.Error()), " ")))
 }
