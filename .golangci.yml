@@ -201,7 +201,13 @@ linters:
         judges:
           list-mode: lax
           files: ["${config-path}/chaos/{history,check,snapshot,workload,fault}/*.go", "!$test"]
-          allow: [healer/topology, healer/events, healer/chaos, healer/postgres/mark, healer/internal/rules/term]
+          allow:
+            - healer/topology
+            - healer/events
+            - healer/chaos
+            - healer/postgres/mark
+            - healer/internal/concurrent
+            - healer/internal/rules/term
           deny:
             - {pkg: healer/, desc: a chaos run reads and judges the servers by itself}
         # Who may write rows. Without these packages there is no gate to write through; see exhaustruct above.

@@ -1,6 +1,7 @@
 package detector
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -43,10 +44,10 @@ func New(opts Options) (*Detector, error) {
 	}
 	opts.Timing = opts.Timing.withDefaults()
 	// A running agent repeats its evidence every interval, and that may take half an interval to arrive.
-	opts.Rules.RefuteWithin = orDefault(opts.Rules.RefuteWithin, opts.Timing.ProbeInterval*3/2)
+	opts.Rules.RefuteWithin = cmp.Or(opts.Rules.RefuteWithin, opts.Timing.ProbeInterval*3/2)
 	// The loop below evaluates every interval; a loaded machine may be late for
 	// one or two.
-	opts.Rules.PauseAfter = orDefault(opts.Rules.PauseAfter, max(opts.Timing.ProbeInterval*3, 600*time.Millisecond))
+	opts.Rules.PauseAfter = cmp.Or(opts.Rules.PauseAfter, max(opts.Timing.ProbeInterval*3, 600*time.Millisecond))
 	opts.Rules = opts.Rules.withDefaults()
 	d := &Detector{
 		opts: opts, log: opts.Log, wake: make(chan struct{}, 1), loops: map[string]*probeLoop{},

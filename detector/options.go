@@ -1,6 +1,7 @@
 package detector
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -132,32 +133,23 @@ func DefaultTiming() Timing {
 	}
 }
 
-// orDefault returns v, or def when v is zero.
-func orDefault[T comparable](v, def T) T {
-	var zero T
-	if v == zero {
-		return def
-	}
-	return v
-}
-
 // withDefaults returns the rules with defaults in place of the values that are not set.
 func (r Rules) withDefaults() Rules {
 	def := DefaultRules()
-	r.SuspectAfter = orDefault(r.SuspectAfter, r.SilentAfter*3/4)
+	r.SuspectAfter = cmp.Or(r.SuspectAfter, r.SilentAfter*3/4)
 	return Rules{
-		Quorum:       orDefault(r.Quorum, def.Quorum),
-		SilentAfter:  orDefault(r.SilentAfter, def.SilentAfter),
-		SuspectAfter: orDefault(r.SuspectAfter, def.SuspectAfter),
-		EvidenceTTL:  orDefault(r.EvidenceTTL, def.EvidenceTTL),
-		StartupGrace: orDefault(r.StartupGrace, def.StartupGrace),
-		RefuteWithin: orDefault(r.RefuteWithin, def.RefuteWithin),
-		LeaveGrace:   orDefault(r.LeaveGrace, def.LeaveGrace),
+		Quorum:       cmp.Or(r.Quorum, def.Quorum),
+		SilentAfter:  cmp.Or(r.SilentAfter, def.SilentAfter),
+		SuspectAfter: cmp.Or(r.SuspectAfter, def.SuspectAfter),
+		EvidenceTTL:  cmp.Or(r.EvidenceTTL, def.EvidenceTTL),
+		StartupGrace: cmp.Or(r.StartupGrace, def.StartupGrace),
+		RefuteWithin: cmp.Or(r.RefuteWithin, def.RefuteWithin),
+		LeaveGrace:   cmp.Or(r.LeaveGrace, def.LeaveGrace),
 		Witnesses:    r.Witnesses, FailoverGrace: r.FailoverGrace, Fixed: r.Fixed,
-		FlapAfter: orDefault(r.FlapAfter, def.FlapAfter), FlapWindow: orDefault(r.FlapWindow, def.FlapWindow),
-		HoldDown: orDefault(r.HoldDown, def.HoldDown), HoldDownMax: orDefault(r.HoldDownMax, def.HoldDownMax),
-		PauseAfter:     orDefault(r.PauseAfter, def.PauseAfter),
-		UnwatchedAfter: orDefault(r.UnwatchedAfter, def.UnwatchedAfter),
+		FlapAfter: cmp.Or(r.FlapAfter, def.FlapAfter), FlapWindow: cmp.Or(r.FlapWindow, def.FlapWindow),
+		HoldDown: cmp.Or(r.HoldDown, def.HoldDown), HoldDownMax: cmp.Or(r.HoldDownMax, def.HoldDownMax),
+		PauseAfter:     cmp.Or(r.PauseAfter, def.PauseAfter),
+		UnwatchedAfter: cmp.Or(r.UnwatchedAfter, def.UnwatchedAfter),
 	}
 }
 
@@ -165,9 +157,9 @@ func (r Rules) withDefaults() Rules {
 func (t Timing) withDefaults() Timing {
 	def := DefaultTiming()
 	return Timing{
-		ProbeInterval: orDefault(t.ProbeInterval, def.ProbeInterval),
-		ProbeTimeout:  orDefault(t.ProbeTimeout, def.ProbeTimeout),
-		ProbeAbandon:  orDefault(t.ProbeAbandon, def.ProbeAbandon),
+		ProbeInterval: cmp.Or(t.ProbeInterval, def.ProbeInterval),
+		ProbeTimeout:  cmp.Or(t.ProbeTimeout, def.ProbeTimeout),
+		ProbeAbandon:  cmp.Or(t.ProbeAbandon, def.ProbeAbandon),
 	}
 }
 

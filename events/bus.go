@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,10 +64,7 @@ func (f From) Replay() (time.Time, bool) { return f.at, f.replay }
 
 // Pattern returns the pattern of kinds, ">" when Kinds is empty.
 func (f Filter) Pattern() string {
-	if f.Kinds == "" {
-		return ">"
-	}
-	return f.Kinds
+	return cmp.Or(f.Kinds, ">")
 }
 
 // Check returns an error for a pattern that is malformed or can match nothing.

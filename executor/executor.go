@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -146,9 +147,7 @@ func (cfg Config) complete() Config {
 	if cfg.Journal == nil {
 		cfg.Journal = noJournal{}
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Lost == nil {
 		cfg.Lost = func() []string { return nil }
 	}

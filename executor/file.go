@@ -2,6 +2,7 @@ package executor
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -52,12 +53,8 @@ type Journal struct {
 // keep bound its size; 0 means the defaults. A last line that a crash has left
 // incomplete is cut off.
 func OpenJournal(dir string, maxBytes int64, keep int) (*Journal, error) {
-	if maxBytes == 0 {
-		maxBytes = DefaultMaxBytes
-	}
-	if keep == 0 {
-		keep = DefaultKeep
-	}
+	maxBytes = cmp.Or(maxBytes, DefaultMaxBytes)
+	keep = cmp.Or(keep, DefaultKeep)
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, fmt.Errorf("journal: %w", err)
 	}

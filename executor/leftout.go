@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -32,9 +33,7 @@ func failedLaggard(o StepOutcome) events.LeftOut {
 	l := events.LeftOut{
 		Node: o.Step.Target, Reason: codeOf(o.Err), Why: text(o.Err), Remedy: hintOf(o.Err),
 	}
-	if l.Remedy == "" {
-		l.Remedy = "healer recovery show last"
-	}
+	l.Remedy = cmp.Or(l.Remedy, "healer recovery show last")
 	return l
 }
 

@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -146,9 +147,7 @@ func (h *History) Covered(peer PeerView) (p Point, ok bool, lacks string) {
 		if missing == "" {
 			return p, true, lacks
 		}
-		if lacks == "" {
-			lacks = missing
-		}
+		lacks = cmp.Or(lacks, missing)
 	}
 	return Point{}, false, lacks
 }

@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -65,9 +66,7 @@ func New(o Options) (*Keeper, error) {
 		node: o.Node, store: o.Store, needed: o.Needed, onEvent: o.OnEvent, log: o.Log, woken: make(chan struct{}),
 		interval: orDefault(o.Interval, 200*time.Millisecond), limits: o.Limits.withDefaults(),
 	}
-	if k.log == nil {
-		k.log = slog.New(slog.DiscardHandler)
-	}
+	k.log = cmp.Or(k.log, slog.New(slog.DiscardHandler))
 	if k.onEvent == nil {
 		k.onEvent = func(Event) {}
 	}

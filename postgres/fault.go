@@ -165,14 +165,6 @@ func interrupted(err error) bool {
 
 // Is reports whether err has one of these codes: SQLSTATEs or "network".
 func Is(err error, codes ...string) bool {
-	var fault *topology.Fault
-	if !errors.As(err, &fault) {
-		return false
-	}
-	for _, c := range codes {
-		if fault.Code == c {
-			return true
-		}
-	}
-	return false
+	fault, ok := errors.AsType[*topology.Fault](err)
+	return ok && slices.Contains(codes, fault.Code)
 }

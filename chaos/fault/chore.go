@@ -1,6 +1,7 @@
 package fault
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -58,10 +59,7 @@ func asChore(do func(*chore, context.Context) error) injection {
 
 // table returns the table of a chore.
 func (f Fault) table() string {
-	if f.Table == "" {
-		return Item
-	}
-	return f.Table
+	return cmp.Or(f.Table, Item)
 }
 
 func (c *chore) table() string { return identifier(c.schema) + "." + identifier(c.name) }

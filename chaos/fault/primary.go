@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"healer/internal/concurrent/beat"
 )
 
 // fronted is a World whose clients follow the primary through HAProxy.
@@ -31,7 +33,7 @@ func switchover(ctx context.Context, w World, f Fault, a *Active) error {
 	if err != nil {
 		return err
 	}
-	for begin := time.Now(); ; linger(ctx, insistEvery) {
+	for begin := time.Now(); ; beat.Sleep(ctx, insistEvery) {
 		primary, paused, err := front.Switchover(ctx, f.Node, f.Peer)
 		if err == nil {
 			a.Proof = fmt.Sprintf("%s is the primary; there was none for %s", primary, paused.Round(time.Millisecond))

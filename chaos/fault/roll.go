@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"healer/internal/concurrent/beat"
 )
 
 // nodeLimit is how long one node may take over its part of a change, before the next has its turn.
@@ -21,7 +23,7 @@ func roll(ctx context.Context, w World, a *Active, what string, statements ...st
 		var errs []error
 		left = slices.DeleteFunc(left, func(n string) bool {
 			if len(errs) > 0 {
-				linger(ctx, delay)
+				beat.Sleep(ctx, delay)
 			}
 			err := execAll(ctx, w.SQL(n), statements)
 			errs = append(errs, err)
@@ -55,10 +57,3 @@ func execAll(ctx context.Context, db Database, statements []string) error {
 
 // politely makes a statement give up its place in the queue for a lock, where it holds up everybody.
 func politely(sql string) string { return `set lock_timeout = '1s'; ` + sql }
-
-func linger(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}

@@ -1,6 +1,7 @@
 package fault
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,10 +59,7 @@ func serverStop(ctx context.Context, w World, f Fault, a *Active) error {
 		return err
 	}
 	a.onHeal(up(s))
-	mode := f.Mode
-	if mode == "" {
-		mode = "fast"
-	}
+	mode := cmp.Or(f.Mode, "fast")
 	if err := s.Stop(ctx, mode); err != nil {
 		return err
 	}
@@ -157,10 +155,7 @@ func restartStorm(ctx context.Context, w World, f Fault, a *Active) error {
 		return err
 	}
 	a.onHeal(up(s))
-	times := f.Times
-	if times == 0 {
-		times = storm
-	}
+	times := cmp.Or(f.Times, storm)
 	for range times {
 		if err := s.Stop(ctx, "immediate"); err != nil {
 			return err

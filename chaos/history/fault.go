@@ -1,6 +1,9 @@
 package history
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // FaultRecord is one fault of a run with the time in which it was in force.
 type FaultRecord struct {
@@ -43,8 +46,5 @@ type FaultRecord struct {
 
 // Over returns when the fault ended; end if it was not healed.
 func (f FaultRecord) Over(end time.Duration) time.Duration {
-	if f.Until == 0 {
-		return end
-	}
-	return f.Until
+	return cmp.Or(f.Until, end)
 }

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -37,9 +38,7 @@ func Parse(src []byte) (*Scenario, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.Nodes == 0 {
-		s.Nodes = MinNodes
-	}
+	s.Nodes = cmp.Or(s.Nodes, MinNodes)
 	errs := s.checkLocal()
 	errs = append(errs, s.check(NodeNames(s.Nodes))...)
 	return s, errors.Join(errs...)

@@ -16,6 +16,7 @@ import (
 	"healer/chaos/scenario"
 	"healer/chaos/workload"
 	"healer/events"
+	"healer/internal/concurrent/beat"
 	"healer/internal/lab/localcluster"
 	"healer/planner"
 )
@@ -130,7 +131,7 @@ func (r *run) judgeFollowers(ctx context.Context, since time.Time) {
 		return err
 	})
 	err := equal(ctx)
-	for err != nil && time.Since(since) < r.lim.Settle+comparing && pause(ctx, time.Second) {
+	for err != nil && time.Since(since) < r.lim.Settle+comparing && beat.Sleep(ctx, time.Second) {
 		err = equal(ctx)
 	}
 	r.out.status = r.statusText(ctx)

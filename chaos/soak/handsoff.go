@@ -14,6 +14,7 @@ import (
 	"healer/chaos/history"
 	"healer/chaos/internal/app"
 	"healer/chaos/internal/wallets"
+	"healer/internal/concurrent/beat"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 )
@@ -76,7 +77,7 @@ func (r *run) converge(ctx context.Context) {
 		}
 		return cmp.Or(err, r.lab.Healthy(ctx))
 	})
-	for rests(ctx) != nil && time.Now().Before(end) && pause(ctx, time.Second) {
+	for rests(ctx) != nil && time.Now().Before(end) && beat.Sleep(ctx, time.Second) {
 		said := r.statusText(ctx)
 		if r.s.Rivals && strings.Contains(said, question) {
 			r.answer(ctx)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 
@@ -76,9 +77,7 @@ func (h *hub) add(e events.Event) {
 		}
 	}
 	roles := map[scenario.Role]string{}
-	for r, n := range h.roles {
-		roles[r] = n
-	}
+	maps.Copy(roles, h.roles)
 	h.seen = append(h.seen, moment{name, roles})
 	close(h.more)
 	h.more = make(chan struct{})

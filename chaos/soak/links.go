@@ -9,6 +9,7 @@ import (
 	"healer/api"
 	"healer/chaos/fault"
 	"healer/chaos/history"
+	"healer/internal/concurrent/beat"
 )
 
 // askAgents records once a second which agents call the cluster healthy, until stop is called. stop may
@@ -19,7 +20,7 @@ func (r *run) askAgents(ctx context.Context) (stop func()) {
 	var asking sync.WaitGroup
 	for i, node := range r.lab.Names() {
 		asking.Go(func() {
-			for pause(ctx, time.Second) {
+			for beat.Sleep(ctx, time.Second) {
 				asked := time.Since(start)
 				if s, err := r.lab.Cluster().Status(ctx, node); err == nil && s.State == api.Healthy {
 					answers[i] = append(answers[i], history.Healthy{Agent: node, Asked: asked, At: time.Since(start)})

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"healer/internal/concurrent/beat"
 )
 
 const (
@@ -46,7 +48,7 @@ func (r *run) reignsOf(ctx context.Context, node string) (all []reign) {
 	client := &http.Client{Transport: &http.Transport{}, Timeout: r.lim.Patience}
 	defer client.CloseIdleConnections()
 	start, url, reigning := r.out.Run.Start, "http://"+r.lab.Cluster().Addr(node).API+"/primary?watch", false
-	for pause(ctx, pollPrimary) {
+	for beat.Sleep(ctx, pollPrimary) {
 		asked := time.Since(start)
 		yes := saysYes(ctx, client, url)
 		switch at := time.Since(start); {

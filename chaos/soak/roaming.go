@@ -12,6 +12,7 @@ import (
 	"healer/api"
 	"healer/chaos/check"
 	"healer/chaos/internal/roaming"
+	"healer/internal/concurrent/beat"
 	"healer/internal/lab/localcluster"
 )
 
@@ -128,7 +129,7 @@ func (r *run) wroteEnough(context.Context) error {
 func (r *run) poll(ctx context.Context, deadline time.Time, cond func(context.Context) error) error {
 	cond = r.telling(cond)
 	err := cond(ctx)
-	for err != nil && pause(ctx, pollHealth) && time.Now().Before(deadline) {
+	for err != nil && beat.Sleep(ctx, pollHealth) && time.Now().Before(deadline) {
 		err = cond(ctx)
 	}
 	return err

@@ -21,6 +21,7 @@ import (
 	"healer/chaos/scenario"
 	"healer/chaos/workload"
 	"healer/events"
+	"healer/internal/concurrent/beat"
 	"healer/internal/lab/localcluster"
 )
 
@@ -143,7 +144,7 @@ func (r *run) run(ctx context.Context) (err error) {
 		defer r.watchPrimaries(ctx)()
 	}
 	r.line.run(ctx, r.s.Schedule, vain)
-	if !pause(ctx, max(r.s.Afterwards, time.Until(r.out.Run.Start.Add(r.s.Length)))) {
+	if !beat.Sleep(ctx, max(r.s.Afterwards, time.Until(r.out.Run.Start.Add(r.s.Length)))) {
 		return context.Cause(ctx)
 	}
 	r.out.Skipped, _ = r.line.notMade()
@@ -342,7 +343,7 @@ func (r *run) judge(ctx context.Context) error {
 		}
 		found = check.Check(*x)
 		passing := slices.ContainsFunc(found, func(v check.Violation) bool { return v.Checker == "leaks" })
-		if !passing || time.Since(begin) > releaseTime || !pause(ctx, releaseTime/10) {
+		if !passing || time.Since(begin) > releaseTime || !beat.Sleep(ctx, releaseTime/10) {
 			break
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"healer/chaos/history"
 	"healer/chaos/scenario"
 	"healer/events"
+	"healer/internal/concurrent/beat"
 )
 
 // Site is a user's own cluster in which a scenario is run.
@@ -49,7 +50,7 @@ func Stage(ctx context.Context, g *Site, s *scenario.Scenario) (Staged, error) {
 	start := time.Now()
 	t := newTimeline(g.World, start, h, g.Log)
 	t.run(ctx, s.Schedule, DefaultLimits().Vain)
-	pause(ctx, time.Until(start.Add(s.Length)))
+	beat.Sleep(ctx, time.Until(start.Add(s.Length)))
 	skipped, troubles := t.notMade()
 	// Heal everything in any case.
 	err = errors.Join(append(troubles, t.heal(context.WithoutCancel(ctx)))...)

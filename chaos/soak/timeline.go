@@ -15,6 +15,7 @@ import (
 	"healer/chaos/fault"
 	"healer/chaos/history"
 	"healer/chaos/scenario"
+	"healer/internal/concurrent/beat"
 )
 
 // timeline makes the faults of a scenario at their times, and records them.
@@ -103,7 +104,7 @@ func (t *timeline) one(ctx, waiting context.Context, e scenario.Event) {
 		}
 		from = time.Now()
 	}
-	if !pause(ctx, time.Until(from.Add(at))) {
+	if !beat.Sleep(ctx, time.Until(from.Add(at))) {
 		return
 	}
 	if t.place != nil {
@@ -135,7 +136,7 @@ func (t *timeline) one(ctx, waiting context.Context, e scenario.Event) {
 // awaitWrites demands that the clients write in spite of a fault, once those that pass are over.
 func (t *timeline) awaitWrites(ctx context.Context, f fault.Fault) {
 	for t.passing.Load() > 0 {
-		if !pause(ctx, 50*time.Millisecond) {
+		if !beat.Sleep(ctx, 50*time.Millisecond) {
 			return
 		}
 	}
@@ -314,18 +315,6 @@ func (t *timeline) notMade() ([]string, []error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.skipped), slices.Clone(t.troubles)
-}
-
-// pause waits; false when ctx ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 func since(start time.Time) string {

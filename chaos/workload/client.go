@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
+	"healer/internal/concurrent/beat"
 )
 
 // retryPause is how long a client waits before it connects again.
@@ -56,13 +57,13 @@ func (c *client) run(ctx context.Context) {
 	defer c.hangUp(ctx)
 	for ctx.Err() == nil {
 		if !c.connected(ctx) {
-			pause(ctx, retryPause)
+			beat.Sleep(ctx, retryPause)
 			continue
 		}
 		if c.settled(ctx) && c.isOpen(ctx) {
 			c.next(ctx)
 		}
-		pause(ctx, c.opts.Pace)
+		beat.Sleep(ctx, c.opts.Pace)
 	}
 }
 

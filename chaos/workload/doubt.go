@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"healer/chaos/history"
+	"healer/internal/concurrent/beat"
 )
 
 // backend identifies a session on its server by process id and start time, because
@@ -82,7 +83,7 @@ func (c *client) isOpen(ctx context.Context) bool {
 func (c *client) finish(ctx context.Context) {
 	// It connects in any case: a server that has just come back may have something to roll back.
 	for ctx.Err() == nil && c.connected(ctx) && !c.settled(ctx) {
-		pause(ctx, retryPause)
+		beat.Sleep(ctx, retryPause)
 	}
 	if d := c.doubt; d != nil && d.phases {
 		c.doubt = nil

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"healer/internal/concurrent/beat"
 )
 
 // naming is what the table item and its column v are called. The history keeps their first names.
@@ -30,7 +32,7 @@ func (w *Workload) Names(table string) (schema, name, column string) {
 // has flushed what they wrote there; only laggard, if it is named, may lack writes of origin.
 func (w *Workload) Hold(ctx context.Context, origin, laggard string) error {
 	for {
-		if err := w.board.hold(origin, laggard); err == nil || !pause(ctx, retryPause) {
+		if err := w.board.hold(origin, laggard); err == nil || !beat.Sleep(ctx, retryPause) {
 			return err
 		}
 	}

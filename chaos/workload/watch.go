@@ -7,6 +7,7 @@ import (
 
 	"healer/chaos/history"
 	"healer/chaos/snapshot"
+	"healer/internal/concurrent/beat"
 )
 
 // logSQL selects how far the server's log is written and flushed.
@@ -55,7 +56,7 @@ func (w *Workload) sample(ctx context.Context, n Node) {
 		}
 	}
 	defer end()
-	for pause(ctx, w.opts.Sampling) {
+	for beat.Sleep(ctx, w.opts.Sampling) {
 		limit, cancel := context.WithTimeout(ctx, w.opts.OpLimit)
 		var err error
 		if conn == nil {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sort"
 	"sync"
-	"time"
 
 	"healer/chaos/history"
 )
@@ -126,16 +125,4 @@ func ready(ctx context.Context, n Node, o Options) error {
 			o.Rates.Prepared, n.Name, prepared, o.Clients)
 	}
 	return nil
-}
-
-// pause waits, and reports false when ctx ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }

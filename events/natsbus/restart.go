@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"healer/internal/concurrent/beat"
 	"healer/internal/file/disk"
 )
 
@@ -44,10 +45,8 @@ func (s *Server) supervise(ctx context.Context, o ServerOptions) {
 func (s *Server) restart(ctx context.Context, o ServerOptions) {
 	log := orDiscard(o.Log).With("component", "nats-server", "dir", o.StoreDir)
 	for {
-		select {
-		case <-ctx.Done():
+		if !beat.Sleep(ctx, restartPause) {
 			return
-		case <-time.After(restartPause):
 		}
 		if disk.Writable(o.StoreDir) != nil {
 			continue

@@ -2,6 +2,7 @@
 package build
 
 import (
+	"cmp"
 	"runtime"
 	"runtime/debug"
 )
@@ -25,9 +26,7 @@ func Read(stamped string) Info {
 	if b, ok := debug.ReadBuildInfo(); ok {
 		info.fill(b)
 	}
-	if info.Version == "" {
-		info.Version = "devel"
-	}
+	info.Version = cmp.Or(info.Version, "devel")
 	return info
 }
 

@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -140,9 +141,7 @@ type run struct {
 // open assembles a run of a plan. It does not contact any server.
 func open(env Env, job Job) *run {
 	p := job.Plan
-	if env.Log == nil {
-		env.Log = slog.New(slog.DiscardHandler)
-	}
+	env.Log = cmp.Or(env.Log, slog.New(slog.DiscardHandler))
 	if env.Lost == nil {
 		env.Lost = func() []string { return nil }
 	}

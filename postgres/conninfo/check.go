@@ -42,9 +42,7 @@ func (p Params) Hosts() ([]Host, error) {
 				return nil, errors.New("hostaddr is not a numeric address: use host for a host name")
 			}
 		}
-		if h.Name == "" {
-			h.Name = h.Addr
-		}
+		h.Name = cmp.Or(h.Name, h.Addr)
 		var err error
 		h.Port, err = portOf(at(ports, min(i, len(ports)-1)))
 		if err != nil {

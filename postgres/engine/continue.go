@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"errors"
 
 	"healer/postgres"
 	"healer/postgres/mark"
@@ -30,8 +29,7 @@ type Remade interface {
 // that includes every table that the provider sends.
 func (e *Engine) MayContinue(ctx context.Context, node, provider string) (bool, error) {
 	s, sub, err := e.subscriptionTo(ctx, node, provider)
-	var fault *topology.Fault
-	if errors.As(err, &fault) && fault.Code == "no_subscription" {
+	if postgres.Is(err, "no_subscription") {
 		return false, nil
 	}
 	if err != nil {

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -89,8 +88,7 @@ func (e *Engine) neededBy(ctx context.Context, node string, own bool) (w neededT
 				continue
 			}
 			err := e.addNeeded(ctx, &w, node, peer, author)
-			var fault *topology.Fault
-			if errors.As(err, &fault) && fault.Code == "publications_differ" {
+			if postgres.Is(err, "publications_differ") {
 				return w, false, err
 			}
 			if ctx.Err() != nil {

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -30,8 +29,7 @@ type Link struct {
 // Healer's role may not read it.
 func (e *Engine) LinkOf(ctx context.Context, node, provider string) (Link, bool, error) {
 	s, sub, err := e.subscriptionTo(ctx, node, provider)
-	var fault *topology.Fault
-	if errors.As(err, &fault) && fault.Code == "no_subscription" {
+	if postgres.Is(err, "no_subscription") {
 		return Link{}, false, nil
 	}
 	l := Link{Name: sub.Name, Slot: sub.Slot, ConnInfo: sub.ConnInfo, Publications: sub.Publications}

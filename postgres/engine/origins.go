@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -145,9 +144,8 @@ func (e *Engine) receives(ctx context.Context, peer *postgres.Server, from Subsc
 	}
 	need := has.Ready
 	s, own, err := e.subscriptionTo(ctx, node, author)
-	var fault *topology.Fault
 	switch {
-	case errors.As(err, &fault) && fault.Code == "no_subscription":
+	case postgres.Is(err, "no_subscription"):
 		return need, nil
 	case err != nil:
 		return nil, err

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"fmt"
 	"hash/fnv"
 	"net"
@@ -28,9 +29,7 @@ func leadsTo(dsn string) string {
 		return "?"
 	}
 	port := info.Get("port")
-	if port == "" {
-		port = "5432"
-	}
+	port = cmp.Or(port, "5432")
 	at := net.JoinHostPort(info.Get("host"), port) + "/" + info.Get("dbname")
 	for _, k := range []string{"hostaddr", "service"} {
 		if v := info.Get(k); v != "" {

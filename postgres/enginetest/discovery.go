@@ -3,6 +3,7 @@ package enginetest
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/google/go-cmp/cmp"
@@ -104,11 +105,7 @@ func authors(r rig) {
 			r.Errorf("row of %s: origin %d is of %q", row.V, row.Origin, got)
 		}
 	}
-	var all []string
-	for _, a := range authors {
-		all = append(all, a)
-	}
-	slices.Sort(all)
+	all := slices.Sorted(maps.Values(authors))
 	if fmt.Sprint(slices.Compact(all)) != "[n2 n3 n9]" {
 		r.Errorf("authors %v", all)
 	}

@@ -129,9 +129,7 @@ func configure(p conninfo.Params, h conninfo.Host) (*pgx.ConnConfig, error) {
 	if p.Get("target_session_attrs") == "" {
 		given = given.With("target_session_attrs", "any")
 	}
-	if h.Name == "" {
-		h.Name = "localhost"
-	}
+	h.Name = cmp.Or(h.Name, "localhost")
 	if strings.HasPrefix(h.Name, "@") {
 		given = given.With("sslmode", "disable") // as for sockets in a directory
 	}

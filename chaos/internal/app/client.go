@@ -12,6 +12,7 @@ import (
 
 	"healer/chaos/history"
 	"healer/chaos/workload"
+	"healer/internal/concurrent/beat"
 )
 
 // fashion is how long all clients are after the same few keys. Then they move on, so that rows come to
@@ -31,7 +32,7 @@ type client struct {
 type step func(ctx context.Context, tx pgx.Tx, token string) ([]Write, error)
 
 func (c *client) run(ctx context.Context) {
-	for wait(ctx) {
+	for beat.Sleep(ctx, pace) {
 		limited, cancel := context.WithTimeout(ctx, opLimit)
 		conn, err := c.node.On.Connect(limited)
 		cancel()
@@ -39,20 +40,11 @@ func (c *client) run(ctx context.Context) {
 			continue
 		}
 		// After an error the session is given up, and with it statements that a release has outdated.
-		for wait(ctx) && c.transact(ctx, conn) == nil {
+		for beat.Sleep(ctx, pace) && c.transact(ctx, conn) == nil {
 			c.sequence++
 		}
 		c.sequence++
 		_ = conn.Close(context.WithoutCancel(ctx))
-	}
-}
-
-func wait(ctx context.Context) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(pace):
-		return true
 	}
 }
 

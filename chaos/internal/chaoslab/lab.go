@@ -1,6 +1,7 @@
 package chaoslab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,9 +86,7 @@ type pair struct{ from, to string }
 
 // Start starts the servers, the network and the agents. Close ends them.
 func Start(ctx context.Context, o Options) (_ *Lab, err error) {
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	l := &Lab{
 		opts: o, servers: map[string]*server{},
 		sql: map[pair]*wire{}, repl: map[pair]*wire{}, rules: newRules(), buses: map[string]*natsbus.Client{},

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/chaos/history"
+	"healer/internal/concurrent/beat"
 )
 
 // shortSession is after how many transactions every second client connects anew. The others keep their sessions, as
@@ -81,7 +82,7 @@ func (c *client) draw() kind {
 }
 
 func (c *client) run(ctx context.Context) {
-	for wait(ctx, pace) {
+	for beat.Sleep(ctx, pace) {
 		if err := c.session(ctx); err != nil {
 			c.app.complain(err)
 		}
@@ -96,15 +97,6 @@ func (c *client) pause() time.Duration {
 	return pace
 }
 
-func wait(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
 func (c *client) session(ctx context.Context) error {
 	opening, cancel := context.WithTimeout(ctx, opLimit)
 	defer cancel()
@@ -114,7 +106,7 @@ func (c *client) session(ctx context.Context) error {
 	}
 	return session(opening, way, func(conn *pgx.Conn) error {
 		node, err := admit(opening, conn)
-		for n := 0; err == nil && (c.number%2 == 0 || n < shortSession) && wait(ctx, c.pause()); n++ {
+		for n := 0; err == nil && (c.number%2 == 0 || n < shortSession) && beat.Sleep(ctx, c.pause()); n++ {
 			err = c.transact(ctx, conn, node)
 		}
 		return err

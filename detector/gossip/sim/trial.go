@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -185,10 +186,7 @@ func (t *trial) noticed(name string, began time.Time, first, all *[]time.Duratio
 			}
 		}
 	}
-	var times []time.Duration
-	for _, d := range saw {
-		times = append(times, d)
-	}
+	times := slices.Collect(maps.Values(saw))
 	t.out.Missed += len(t.alive) - len(times)
 	if len(times) > 0 {
 		*first = append(*first, slices.Min(times))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"healer/detector"
+	"healer/internal/concurrent/beat"
 	"healer/topology"
 )
 
@@ -153,14 +154,14 @@ func fault(c detector.Condition) error {
 func (p prober) Connect(ctx context.Context, dial time.Duration, accepted func()) (detector.Session, error) {
 	defer p.w.thaw(p.observer)
 	if p.w.severed(p.observer, p.name) {
-		if wait(ctx, dial) {
+		if beat.Sleep(ctx, dial) {
 			return nil, fault(detector.HostSilent)
 		}
 		return nil, fault(detector.Hung)
 	}
 	s := p.w.at(p.name)
 	handshake := latency + p.distance().handshake()
-	if !wait(ctx, min(handshake, dial)) {
+	if !beat.Sleep(ctx, min(handshake, dial)) {
 		return nil, fault(detector.Hung)
 	}
 	if handshake > dial {
@@ -172,7 +173,7 @@ func (p prober) Connect(ctx context.Context, dial time.Duration, accepted func()
 	default:
 	}
 	accepted()
-	if login := p.distance().login(); login > 0 && !wait(ctx, login) {
+	if login := p.distance().login(); login > 0 && !beat.Sleep(ctx, login) {
 		return nil, fault(detector.Hung)
 	}
 	select {
@@ -182,15 +183,6 @@ func (p prober) Connect(ctx context.Context, dial time.Duration, accepted func()
 		return nil, fault(detector.EOF)
 	case <-ctx.Done():
 		return nil, fault(detector.Hung)
-	}
-}
-
-func wait(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 
@@ -216,7 +208,7 @@ func (s *session) Close() {}
 // Ping implements detector.Session.
 func (s *session) Ping(ctx context.Context) error {
 	defer s.w.thaw(s.observer)
-	if !wait(ctx, latency+s.distance().exchange()) || s.w.severed(s.observer, s.name) {
+	if !beat.Sleep(ctx, latency+s.distance().exchange()) || s.w.severed(s.observer, s.name) {
 		<-ctx.Done()
 		return fault(detector.Hung)
 	}

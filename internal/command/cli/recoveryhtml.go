@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math"
@@ -250,8 +251,5 @@ func stepLabel(s api.RunStep) string {
 
 // detail is what the row of a step says.
 func detail(s api.RunStep) string {
-	if s.Error != "" {
-		return s.Error
-	}
-	return s.Evidence
+	return cmp.Or(s.Error, s.Evidence)
 }

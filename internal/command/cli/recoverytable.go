@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -129,10 +130,7 @@ func (p *page) conflicts(r api.Run, most int) {
 }
 
 func byWhom(w topology.RowWrite) string {
-	who := w.Node
-	if who == "" {
-		who = "unknown"
-	}
+	who := cmp.Or(w.Node, "unknown")
 	if w.At.IsZero() {
 		return who + " at an unknown time"
 	}

@@ -179,9 +179,7 @@ func (p *page) steered(s api.Status) {
 	var rows [][]cell
 	for _, e := range s.Control {
 		subject, until := e.Subject, "-"
-		if subject == "" {
-			subject = "all"
-		}
+		subject = cmp.Or(subject, "all")
 		if !e.Until.IsZero() {
 			until = when(e.Until)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"healer/internal/command/demo/show"
+	"healer/internal/concurrent/beat"
 	"healer/internal/lab/localpg"
 	"healer/topology"
 )
@@ -36,7 +37,7 @@ func (p *poller) start(ctx context.Context) {
 				if err := p.watch(ctx, s); err != nil && ctx.Err() == nil {
 					p.alive(s.Name(), s.Running())
 				}
-				wait(ctx, progressEvery)
+				beat.Sleep(ctx, progressEvery)
 			}
 		})
 	}
@@ -88,7 +89,7 @@ func (p *poller) watch(ctx context.Context, s *localpg.Server) error {
 		u.At = p.now()
 		p.alive(s.Name(), true)
 		p.show(u)
-		wait(ctx, progressEvery)
+		beat.Sleep(ctx, progressEvery)
 	}
 	return nil
 }
@@ -111,15 +112,6 @@ func (p *poller) add(u *show.Progress, node, sub string, enabled bool, applied, 
 	}
 }
 
-func wait(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
-}
-
 // final is an error after which waiting makes no sense.
 type final struct{ error }
 
@@ -132,7 +124,7 @@ func poll(ctx context.Context, cond func(context.Context) error) error {
 		if err == nil || ctx.Err() != nil || errors.As(err, &end) {
 			return err
 		}
-		wait(ctx, 50*time.Millisecond)
+		beat.Sleep(ctx, 50*time.Millisecond)
 		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}

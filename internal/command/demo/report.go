@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -85,7 +86,8 @@ func (r Report) lines() []string {
 	}
 	lines := []string{
 		fmt.Sprintf("detected %s after the kill, verified after %s", seconds(r.DetectedAfterMS), seconds(r.VerifiedAfterMS)),
-		fmt.Sprintf("%d transactions replayed from %s to %s, %d rows repaired", r.TransactionsRecovered, orNone(r.Source), r.lagging(), r.RowsRepaired),
+		fmt.Sprintf("%d transactions replayed from %s to %s, %d rows repaired", r.TransactionsRecovered,
+			cmp.Or(r.Source, "nobody"), r.lagging(), r.RowsRepaired),
 		fmt.Sprintf("survivors wrote on: %s; longest pause of a writer %d ms", counts(r.WritesDuringRecovery), r.LongestPauseMS),
 		fmt.Sprintf("%s rejoined %s after its start", r.FailedNode, seconds(r.RejoinedAfterMS)),
 	}
@@ -117,13 +119,6 @@ func counts(by map[string]int64) string {
 		parts = append(parts, fmt.Sprintf("%s %d transactions", n, by[n]))
 	}
 	return strings.Join(parts, ", ")
-}
-
-func orNone(s string) string {
-	if s == "" {
-		return "nobody"
-	}
-	return s
 }
 
 func seconds(ms int64) string { return fmt.Sprintf("%.2f s", float64(ms)/1000) }

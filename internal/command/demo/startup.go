@@ -13,6 +13,7 @@ import (
 	"healer/events/natsbus"
 	"healer/internal/command/demo/show"
 	"healer/internal/command/demo/workload"
+	"healer/internal/concurrent/beat"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 )
@@ -163,7 +164,7 @@ func (r *run) showRates(life context.Context) {
 		defer close(done)
 		before, at := r.work.Stats(), time.Now()
 		for life.Err() == nil {
-			wait(life, ratesEvery)
+			beat.Sleep(life, ratesEvery)
 			now, stats := time.Now(), r.work.Stats()
 			u := show.Rates{At: r.now()}
 			for i, s := range stats {

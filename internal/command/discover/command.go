@@ -1,6 +1,7 @@
 package discover
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -120,7 +121,7 @@ func clusterName(s string) string {
 	if len(s) > 32 {
 		s = strings.Trim(s[:32], "-")
 	}
-	return orElse(s, "cluster")
+	return cmp.Or(s, "cluster")
 }
 
 // checkOut finds what keeps the file from being written, before any server is asked.
@@ -155,7 +156,7 @@ func (s *settings) run(cmd *cobra.Command, given conninfo.Params, check config.D
 		return err
 	}
 	moved := s.ports.makeWay(m.nodes[0].Place, cmd.Flags().Changed)
-	p := planOf(orElse(s.cluster, clusterName(m.nodes[0].Database)), m, s.ports, environ)
+	p := planOf(cmp.Or(s.cluster, clusterName(m.nodes[0].Database)), m, s.ports, environ)
 	if moved {
 		p.Notes = append(p.Notes, "the servers replicate another database too, so these agents have other ports (docs/deployment.md#a-second-database)")
 	}

@@ -67,7 +67,7 @@ func (w *walk) find(ctx context.Context) (mesh, error) {
 	if err != nil {
 		return mesh{}, prefixed("the server of --dsn", err)
 	}
-	w.given = w.given.With("user", orElse(w.given.Get("user"), start.Role))
+	w.given = w.given.With("user", cmp.Or(w.given.Get("user"), start.Role))
 	if w.given.Get("service") == "" {
 		start.dsn = start.dsn.With("user", start.Role)
 	}
@@ -161,7 +161,7 @@ func (w *walk) follow(ctx context.Context, n *node) error {
 // unreached is the error for a provider that cannot be read: without it, the file would lack a
 // node.
 func (w *walk) unreached(n *node, sub subscription, dsn conninfo.Params, err error) error {
-	role := orElse(w.given.Get("user"), "the same role")
+	role := cmp.Or(w.given.Get("user"), "the same role")
 	hint := fmt.Sprintf("%s must be able to connect to it from this host, with the password from a passfile (or, for init only, PGPASSWORD); if it is not a node of the mesh, use --ignore %s",
 		role, sub.Name)
 	var f *topology.Fault
@@ -265,7 +265,7 @@ func (s slot) ours() bool {
 func (s slot) reader() string {
 	switch {
 	case s.Client != "":
-		return fmt.Sprintf(", but %s at %s", orElse(s.Application, "somebody"), s.Client)
+		return fmt.Sprintf(", but %s at %s", cmp.Or(s.Application, "somebody"), s.Client)
 	case s.Application != "":
 		return ", but " + s.Application
 	}
@@ -328,7 +328,7 @@ func (n *node) order() string {
 	return fmt.Sprintf("%s %6s %s", n.host(), first(port(n.dsn)), n.Database)
 }
 
-func port(p conninfo.Params) string { return orElse(p.Get("port"), "5432") }
+func port(p conninfo.Params) string { return cmp.Or(p.Get("port"), "5432") }
 
 // address is a connection string's address, without secrets.
 func address(p conninfo.Params) string {
@@ -337,16 +337,9 @@ func address(p conninfo.Params) string {
 	}
 	hosts, ports := strings.Split(p.Host(), ","), strings.Split(port(p), ",")
 	for i, h := range hosts {
-		hosts[i] = net.JoinHostPort(orElse(h, "localhost"), orElse(ports[min(i, len(ports)-1)], "5432"))
+		hosts[i] = net.JoinHostPort(cmp.Or(h, "localhost"), cmp.Or(ports[min(i, len(ports)-1)], "5432"))
 	}
 	return strings.Join(hosts, ",") + "/" + p.Get("dbname")
-}
-
-func orElse(s, other string) string {
-	if s == "" {
-		return other
-	}
-	return s
 }
 
 // prefixed adds context to an error, and keeps its remedy.

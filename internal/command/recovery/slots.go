@@ -104,10 +104,7 @@ func (l slotList) table(w io.Writer) {
 }
 
 func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
+	return cmp.Or(s, "-")
 }
 
 // done is what a command did to a slot, or would do.

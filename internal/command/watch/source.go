@@ -18,6 +18,7 @@ import (
 	"healer/events/natsbus"
 	"healer/internal/command/cli"
 	"healer/internal/command/reach"
+	"healer/internal/concurrent/beat"
 	"healer/internal/setup/broker"
 )
 
@@ -145,9 +146,6 @@ func repeat(ctx context.Context, send func(tea.Msg), read func(from time.Time, t
 		if err != nil && ctx.Err() == nil {
 			send(busState{err.Error()})
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(retryEvents):
-		}
+		beat.Sleep(ctx, retryEvents)
 	}
 }

@@ -2,7 +2,10 @@
 // An idle agent then wakes less often, and each time costs it more than what it wakes for.
 package beat
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // Until is the time until the wall clock shows a whole multiple of every, but at least half of every.
 func Until(now time.Time, every time.Duration) time.Duration {
@@ -32,5 +35,15 @@ func Signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
+	}
+}
+
+// Sleep waits for d, on no beat. It returns false if ctx has ended first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
 	}
 }

@@ -1,6 +1,7 @@
 package localpg
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -87,9 +88,7 @@ func StartMesh(ctx context.Context, opts Options) (*Mesh, error) {
 // complete checks the options and fills in the defaults.
 func (o *Options) complete() error {
 	if len(o.Names) == 0 {
-		if o.Nodes == 0 {
-			o.Nodes = 3
-		}
+		o.Nodes = cmp.Or(o.Nodes, 3)
 		for i := range o.Nodes {
 			o.Names = append(o.Names, fmt.Sprintf("n%d", i+1))
 		}
@@ -107,15 +106,9 @@ func (o *Options) complete() error {
 		}
 		seen[name] = true
 	}
-	if o.Database == "" {
-		o.Database = "app"
-	}
-	if o.Engine == "" {
-		o.Engine = Native
-	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Database = cmp.Or(o.Database, "app")
+	o.Engine = cmp.Or(o.Engine, Native)
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return nil
 }
 

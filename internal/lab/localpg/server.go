@@ -1,6 +1,7 @@
 package localpg
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,9 +93,7 @@ func StartServer(ctx context.Context, opts ServerOptions) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	if opts.Name == "" {
-		opts.Name = superuser
-	}
+	opts.Name = cmp.Or(opts.Name, superuser)
 	s, err := h.newServer(ctx, opts, work.path)
 	if err != nil {
 		work.remove()
@@ -109,12 +108,8 @@ func StartServer(ctx context.Context, opts ServerOptions) (*Server, error) {
 
 // newServer makes the directory of a server and does not start it.
 func (h *host) newServer(ctx context.Context, opts ServerOptions, base string) (*Server, error) {
-	if opts.Database == "" {
-		opts.Database = superuser
-	}
-	if opts.Log == nil {
-		opts.Log = slog.New(slog.DiscardHandler)
-	}
+	opts.Database = cmp.Or(opts.Database, superuser)
+	opts.Log = cmp.Or(opts.Log, slog.New(slog.DiscardHandler))
 	s := &Server{opts: opts, host: h, dir: filepath.Join(base, opts.Name)}
 	if err := makeEmpty(s.dir); err != nil {
 		return nil, fmt.Errorf("server %s: %w", opts.Name, err)

@@ -1,6 +1,7 @@
 package db
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
@@ -50,10 +51,7 @@ func ParseStamp(text string, authors map[uint32]string) keyset.Stamp {
 
 // Written describes a stamp for an operator.
 func Written(s keyset.Stamp) string {
-	who := s.Author
-	if who == "" {
-		who = "an unknown node"
-	}
+	who := cmp.Or(s.Author, "an unknown node")
 	if s.At == keyset.Unknown {
 		return who + " at an unknown time"
 	}

@@ -1,6 +1,9 @@
 package plot
 
-import "math"
+import (
+	"cmp"
+	"math"
+)
 
 // The dimensions of one chart, in pixels.
 const (
@@ -122,9 +125,7 @@ func (b Bars) frame() frame {
 
 func (h Histogram) frame() frame {
 	f := frame{title: h.Title, xLabel: h.X.Label, yLabel: h.Y.Label}
-	if f.yLabel == "" {
-		f.yLabel = "count"
-	}
+	f.yLabel = cmp.Or(f.yLabel, "count")
 	x0, x1, y0, y1 := inner(0)
 	f.x = scaleOf(h.X, h.Values, false, x0, x1)
 	n := h.Bins

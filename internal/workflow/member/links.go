@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -77,9 +78,7 @@ func (r *run) link(ctx context.Context, from, to string) (engine.Link, error) {
 	}
 	if known {
 		out = own
-		if out.Slot == "" {
-			out.Slot = name
-		}
+		out.Slot = cmp.Or(out.Slot, name)
 	}
 	for _, name := range r.Config.Names() { // in a restore, also the nodes that are filled later
 		if n, seen := r.seen.Node(name); known || name == from || name == to || seen && !n.Reachable {

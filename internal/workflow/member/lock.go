@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/codes"
+	"healer/internal/concurrent/beat"
 	"healer/internal/sql/db"
 	"healer/planner"
 	"healer/postgres"
@@ -48,10 +49,8 @@ func awaitLock(ctx context.Context, conn *pgconn.PgConn, node string, deadline t
 					"healer recovery cancel ID").
 				Wrap(ErrLocked)
 		}
-		select {
-		case <-ctx.Done():
+		if !beat.Sleep(ctx, lockRetry) {
 			return context.Cause(ctx)
-		case <-time.After(lockRetry):
 		}
 	}
 }

@@ -1,6 +1,10 @@
 package wire
 
-import "healer/topology"
+import (
+	"slices"
+
+	"healer/topology"
+)
 
 // Kind is the first byte of a message.
 type Kind byte
@@ -74,12 +78,7 @@ type Table struct {
 // Keyed reports whether a column belongs to the replica identity. With REPLICA IDENTITY
 // FULL there is no index, and no column is marked (INDEX_ATTR_BITMAP_IDENTITY_KEY).
 func (t *Table) Keyed() bool {
-	for _, c := range t.Columns {
-		if c.Key {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Key })
 }
 
 // Column is a column that is sent: generated and dropped ones are not.

@@ -3,6 +3,7 @@ package compare
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -41,11 +42,7 @@ type Difference struct {
 func (d Difference) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s:", d.Table, d.Key)
-	names := make([]string, 0, len(d.Rows))
-	for n := range d.Rows {
-		names = append(names, n)
-	}
-	slices.Sort(names)
+	names := slices.Sorted(maps.Keys(d.Rows))
 	for _, n := range names {
 		fmt.Fprintf(&b, " %s=%s", n, d.Rows[n])
 	}

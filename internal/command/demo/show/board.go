@@ -2,6 +2,7 @@ package show
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"healer/internal/command/draw"
@@ -88,9 +89,7 @@ func (b *board) step(s Step) {
 }
 
 func (b *board) progress(p Progress) {
-	for n, at := range p.Heads {
-		b.heads[n] = at
-	}
+	maps.Copy(b.heads, p.Heads)
 	for n, by := range p.Applied {
 		b.applied[n] = by
 		b.fenced[n] = p.Fenced[n]

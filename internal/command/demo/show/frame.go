@@ -1,6 +1,7 @@
 package show
 
 import (
+	"cmp"
 	"fmt"
 	"image/color"
 	"strings"
@@ -70,10 +71,7 @@ func (b *board) nodeLines(width int) []string {
 	}
 	for _, n := range b.nodes {
 		l := b.lives[n]
-		verdict := l.Verdict
-		if verdict == "" {
-			verdict = "–"
-		}
+		verdict := cmp.Or(l.Verdict, "–")
 		lines = append(lines, fmt.Sprintf("%-8s %s %s %s %4.0f %s", n,
 			mark(l.Server, 7), mark(l.Agent, 6), draw.Paint(verdictColour(verdict), fmt.Sprintf("%-9s", verdict)),
 			rates[n].PerSecond, draw.Paint(c.Accent, spark(draw.Tail(b.history[n], width-nodeColumns)))))

@@ -40,15 +40,3 @@ type execFunc func(ctx context.Context, sql string) (rows int64, err error)
 
 // retryPause is how long a writer waits before it connects again.
 const retryPause = 20 * time.Millisecond
-
-// pause waits, and reports false when ctx ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
-}

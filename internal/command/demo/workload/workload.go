@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"healer/internal/concurrent/beat"
 	"healer/internal/lab/localpg"
 )
 
@@ -124,7 +125,7 @@ func (w *Workload) ResetPauses() {
 func (wr *writer) run(ctx context.Context, pace time.Duration) {
 	for ctx.Err() == nil {
 		_ = session(ctx, wr.node.On, func(exec execFunc) error {
-			for pause(ctx, pace) {
+			for beat.Sleep(ctx, pace) {
 				t := wr.clerk.any()
 				rows, err := exec(ctx, t.sql)
 				if err != nil {
@@ -138,7 +139,7 @@ func (wr *writer) run(ctx context.Context, pace time.Duration) {
 			}
 			return nil
 		})
-		pause(ctx, retryPause)
+		beat.Sleep(ctx, retryPause)
 	}
 }
 
@@ -229,7 +230,7 @@ func (w *Workload) Share(node string, orders []int64) error {
 	w.done.Go(func() {
 		for i := 0; w.ctx.Err() == nil && len(left) > 0; {
 			_ = session(w.ctx, n.On, func(exec execFunc) error {
-				for ; len(left) > 0 && pause(w.ctx, w.opts.Pace); i++ {
+				for ; len(left) > 0 && beat.Sleep(w.ctx, w.opts.Pace); i++ {
 					at := i % len(left)
 					sql := shipSQL(left[at], node)
 					remove := i%10 == 9
@@ -245,7 +246,7 @@ func (w *Workload) Share(node string, orders []int64) error {
 				}
 				return nil
 			})
-			pause(w.ctx, retryPause)
+			beat.Sleep(w.ctx, retryPause)
 		}
 	})
 	return nil

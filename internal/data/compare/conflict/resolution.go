@@ -1,5 +1,7 @@
 package conflict
 
+import "cmp"
+
 // Resolution is the policy that decides between two writes of one row that were made without knowledge of each other. A change
 // that is replayed from a lost origin conflicts on the target in these cases:
 //   - An INSERT finds a row that another node wrote last: the origin had no such row.
@@ -30,8 +32,5 @@ const (
 
 // OrDefault returns r, or LastUpdateWins if r is empty.
 func (r Resolution) OrDefault() Resolution {
-	if r == "" {
-		return LastUpdateWins
-	}
-	return r
+	return cmp.Or(r, LastUpdateWins)
 }

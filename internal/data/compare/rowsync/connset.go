@@ -130,18 +130,3 @@ func (c *connSet) close(ctx context.Context) {
 		}
 	}
 }
-
-// rest waits between two statements.
-func rest(ctx context.Context, pause time.Duration) error {
-	if pause <= 0 {
-		return ctx.Err()
-	}
-	t := time.NewTimer(pause)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"healer/internal/concurrent/parallel"
+	"healer/postgres"
 )
 
 // scan reads the table in physical order on all nodes in parallel, and calls take with the rows of each statement. Calls for
@@ -55,7 +56,7 @@ func (j *job) read(ctx context.Context, at int, statements []string, take func(r
 				if err != nil {
 					return err
 				}
-				if err := rest(ctx, j.opts.Pause); err != nil {
+				if err := postgres.Pause(ctx, j.opts.Pause); err != nil {
 					return err
 				}
 			}

@@ -3,6 +3,7 @@
 package drift
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -48,9 +49,7 @@ func (r Report) Findings(node string) (out []topology.Finding) {
 	for _, u := range r.Unpublished {
 		if len(u.Written) > 0 && u.Written[0] == node {
 			tables = append(tables, u.Table.String())
-			if remedy == "" {
-				remedy = u.Remedy
-			}
+			remedy = cmp.Or(remedy, u.Remedy)
 		}
 	}
 	if len(tables) > 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"healer/internal/codes"
+	"healer/internal/concurrent/beat"
 	"healer/internal/sql/keyset"
 	"healer/topology"
 )
@@ -119,10 +120,7 @@ func awaitMore(ctx context.Context, conn *pgconn.PgConn, taken int, pause time.D
 	if _, secured := conn.Conn().(*tls.Conn); secured || taken == 0 || taken >= minRead {
 		return
 	}
-	select {
-	case <-time.After(pause):
-	case <-ctx.Done():
-	}
+	beat.Sleep(ctx, pause)
 }
 
 // beforeRead is called when the read buffer is empty, and passes the collected messages to the consumer.
