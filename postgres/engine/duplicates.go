@@ -112,7 +112,12 @@ func (e *Engine) MarkAsked(ctx context.Context, node string, sub topology.Subscr
 	if at != 0 {
 		wanted = []string{mark.Asked{Subscription: sub.ID, Provider: sub.Provider, At: at}.Name(s.Database())}
 	}
-	return replaceMarks(ctx, s, mark.AskedOf(s.Database(), sub.ID), wanted, func(string) bool { return true })
+	return setMarks(ctx, s, mark.AskedOf(s.Database(), sub.ID), wanted...)
+}
+
+// setMarks makes the wanted marks the only ones with the prefix.
+func setMarks(ctx context.Context, s *postgres.Server, prefix string, wanted ...string) error {
+	return replaceMarks(ctx, s, prefix, wanted, func(string) bool { return true })
 }
 
 // replaceMarks creates the wanted marks, and removes the other marks with the prefix for which outdated returns true.

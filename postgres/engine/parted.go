@@ -96,18 +96,8 @@ func (e *Engine) MarkEqual(ctx context.Context, node string, since time.Time) er
 	if err != nil {
 		return err
 	}
-	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
-		have, err := postgres.LockMarks(ctx, tx, mark.EqualsOf(s.Database(), node))
-		if err != nil {
-			return err
-		}
-		for _, old := range have {
-			if err := postgres.DropMark(ctx, tx, old); err != nil {
-				return err
-			}
-		}
-		return postgres.CreateMark(ctx, tx, mark.Equal(s.Database(), node, since))
-	})
+	name := mark.Equal(s.Database(), node, since)
+	return setMarks(ctx, s, mark.EqualsOf(s.Database(), node), name)
 }
 
 // EqualSince returns the time that MarkEqual has recorded on the node, in microseconds since 1970; 0 if it has none.

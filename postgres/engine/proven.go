@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,18 +18,7 @@ func (e *Engine) MarkProven(ctx context.Context, node string, id topology.Identi
 		return err
 	}
 	name := mark.Proven(s.Database(), node, id)
-	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
-		have, err := postgres.LockMarks(ctx, tx, mark.ProvensOf(s.Database()))
-		if err != nil || slices.Contains(have, name) {
-			return err
-		}
-		for _, old := range have {
-			if err := postgres.DropMark(ctx, tx, old); err != nil {
-				return err
-			}
-		}
-		return postgres.CreateMark(ctx, tx, name)
-	})
+	return setMarks(ctx, s, mark.ProvensOf(s.Database()), name)
 }
 
 // proven returns the server identity that MarkProven has recorded on the node; zero if there is none.

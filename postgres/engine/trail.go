@@ -159,20 +159,10 @@ func (e *Engine) MarkHistory(ctx context.Context, node string, m topology.Milest
 	if err != nil {
 		return err
 	}
-	return s.Tx(ctx, []string{postgres.LockWait}, func(tx postgres.Tx) error {
-		// This includes marks for other nodes, because this server may be a copy of one.
-		have, err := postgres.LockMarks(ctx, tx, mark.HistoriesOf(s.Database()))
-		if err != nil {
-			return err
-		}
-		for _, old := range have {
-			if err := postgres.DropMark(ctx, tx, old); err != nil {
-				return err
-			}
-		}
-		if m.LSN == 0 {
-			return nil
-		}
-		return postgres.CreateMark(ctx, tx, mark.History(s.Database(), node, m))
-	})
+	// This includes marks for other nodes, because this server may be a copy of one.
+	all := mark.HistoriesOf(s.Database())
+	if m.LSN == 0 {
+		return setMarks(ctx, s, all)
+	}
+	return setMarks(ctx, s, all, mark.History(s.Database(), node, m))
 }
