@@ -97,7 +97,7 @@ func kills(agent bool) func(context.Context, options, *figures.Detection) error 
 			begin, watching := time.Now(), l.nodes
 			if agent {
 				for _, a := range l.clusters {
-					a.procs[victim].signal(9)
+					a.procs[victim].last.Load().SignalGroup(9)
 				}
 				watching = others(l.nodes, victim)
 			}

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
-	"runtime"
-	"sync"
+	"sync/atomic"
 	"syscall"
 
+	"healer/internal/lab/child"
 	"healer/internal/lab/localnet"
 )
 
@@ -21,36 +21,22 @@ type process struct {
 	// lines is called with each line of its output.
 	lines func(line []byte)
 
-	mu   sync.Mutex
-	pid  int
-	done chan struct{}
+	last atomic.Pointer[child.Process]
 }
 
-// start starts the child. It dies with the thread that forked it, so one goroutine,
-// locked to its thread, forks and waits for the end.
 func (p *process) start() error {
 	out, in := io.Pipe()
-	started, done := make(chan error, 1), make(chan struct{})
+	cmd := exec.Command(p.program, p.args...) //nolint:noctx // it outlives every context but the run's
+	cmd.Stdout, cmd.Stderr = in, in
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	started, err := child.Start(cmd, p.host.Enter)
+	if err != nil {
+		return fmt.Errorf("start %s: %w", p.program, err)
+	}
+	p.last.Store(started)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread may be in another network
-		defer close(done)
-		defer in.Close() //nolint:errcheck // a pipe's end
-		if err := p.host.Enter(); err != nil {
-			started <- err
-			return
-		}
-		cmd := exec.Command(p.program, p.args...) //nolint:noctx // it outlives every context but the run's
-		cmd.Stdout, cmd.Stderr = in, in
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-		if err := cmd.Start(); err != nil {
-			started <- err
-			return
-		}
-		p.mu.Lock()
-		p.pid, p.done = cmd.Process.Pid, done
-		p.mu.Unlock()
-		started <- nil
-		_ = cmd.Wait() // it ends when it is killed
+		<-started.Done
+		_ = in.Close()
 	}()
 	go func() {
 		in := bufio.NewReaderSize(out, 1<<16)
@@ -65,36 +51,9 @@ func (p *process) start() error {
 			}
 		}
 	}()
-	if err := <-started; err != nil {
-		return fmt.Errorf("start %s: %w", p.program, err)
-	}
 	return nil
 }
 
-// signal sends a signal to the process, if it runs.
-func (p *process) signal(s syscall.Signal) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.done == nil {
-		return
-	}
-	select {
-	case <-p.done: // another process may have its PID by now
-	default:
-		_ = syscall.Kill(-p.pid, s)
-	}
-}
-
-// kill ends the process and waits for its end.
-func (p *process) kill() {
-	p.signal(syscall.SIGKILL)
-	p.mu.Lock()
-	done := p.done
-	p.mu.Unlock()
-	if done != nil {
-		<-done
-	}
-}
-
-func (p *process) freeze() { p.signal(syscall.SIGSTOP) }
-func (p *process) thaw()   { p.signal(syscall.SIGCONT) }
+func (p *process) kill()   { p.last.Load().End(syscall.SIGKILL) }
+func (p *process) freeze() { p.last.Load().SignalGroup(syscall.SIGSTOP) }
+func (p *process) thaw()   { p.last.Load().SignalGroup(syscall.SIGCONT) }

@@ -61,7 +61,7 @@ func TestAgentProcess(t *testing.T) {
 	if err := a.Start(); err != nil {
 		t.Fatal(err)
 	}
-	<-a.done
+	<-a.process().Done
 	if err := a.Ended(); err == nil || !strings.Contains(err.Error(), "no such node: n1") {
 		t.Errorf("it ended with the error: %v", err)
 	}

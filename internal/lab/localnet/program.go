@@ -4,8 +4,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"syscall"
+
+	"healer/internal/lab/child"
 )
 
 // Program is a process on a host.
@@ -14,12 +15,11 @@ type Program struct {
 	Log string
 
 	cmd   *exec.Cmd
-	ended chan struct{}
+	ended <-chan struct{}
 }
 
 // Start starts a program in the directory of its log, and in a process group of its own. It dies with this
-// process: that signal is bound to the thread, which therefore waits for it. A nil host means this process's own
-// network, a nil credential its user.
+// process. A nil host means this process's own network, a nil credential its user.
 func (h *Host) Start(log string, as *syscall.Credential, name string, args ...string) (*Program, error) {
 	out, err := os.Create(log)
 	if err != nil {
@@ -29,23 +29,11 @@ func (h *Host) Start(log string, as *syscall.Credential, name string, args ...st
 	cmd, dir := exec.Command(name, args...), filepath.Dir(log) //nolint:noctx // Kill ends it
 	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.Env = dir, out, out, []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "LANG=C.UTF-8"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: as, Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	p, started := &Program{Log: log, cmd: cmd, ended: make(chan struct{})}, make(chan error)
-	go func() {
-		defer close(p.ended)
-		runtime.LockOSThread() // never unlocked: the thread is in the other network
-		err := h.Enter()
-		if err == nil {
-			err = cmd.Start()
-		}
-		started <- err
-		if err == nil {
-			_ = cmd.Wait() // it ends by SIGKILL
-		}
-	}()
-	if err := <-started; err != nil {
+	p, err := child.Start(cmd, h.Enter)
+	if err != nil {
 		return nil, err
 	}
-	return p, nil
+	return &Program{Log: log, cmd: cmd, ended: p.Done}, nil
 }
 
 // Signal sends a signal to the process, and not to its children.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"healer/internal/lab/child"
 )
 
 // killLimit limits how long a killed process may take to disappear. The kernel needs
@@ -26,8 +28,8 @@ func (s *Server) Stop(ctx context.Context, mode StopMode) error {
 	}
 	s.Thaw()
 	s.idle.end()
-	if pm.running() {
-		_ = syscall.Kill(pm.pid, signal)
+	if pm.Running() {
+		_ = syscall.Kill(pm.PID, signal)
 	}
 	if err := s.awaitEnd(ctx, pm); err != nil {
 		return fmt.Errorf("stop %s (%s): %w", s.Name(), mode, err)
@@ -36,9 +38,9 @@ func (s *Server) Stop(ctx context.Context, mode StopMode) error {
 }
 
 // awaitEnd waits for the postmaster to be reaped and for the children.
-func (s *Server) awaitEnd(ctx context.Context, pm *postmaster) error {
+func (s *Server) awaitEnd(ctx context.Context, pm *child.Process) error {
 	select {
-	case <-pm.done:
+	case <-pm.Done:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -61,15 +63,15 @@ func (s *Server) Kill(ctx context.Context) error {
 
 // kill keeps the lock, so that no other goroutine starts the server again before all its
 // processes are killed.
-func (s *Server) kill(ctx context.Context, pm *postmaster) error {
+func (s *Server) kill(ctx context.Context, pm *child.Process) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.pm != pm {
 		return nil // that postmaster has ended, and another one runs
 	}
-	if pm.running() {
+	if pm.Running() {
 		// Once stopped, it cannot fork a child that the list of processes misses.
-		if err := stopOne(ctx, pm.pid); err != nil {
+		if err := stopOne(ctx, pm.PID); err != nil {
 			return err
 		}
 	}
@@ -81,7 +83,7 @@ func (s *Server) kill(ctx context.Context, pm *postmaster) error {
 }
 
 // killAnyway kills even when the context has ended.
-func (s *Server) killAnyway(ctx context.Context, pm *postmaster) {
+func (s *Server) killAnyway(ctx context.Context, pm *child.Process) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killLimit)
 	defer cancel()
 	_ = s.kill(ctx, pm)
@@ -91,12 +93,12 @@ func (s *Server) killAnyway(ctx context.Context, pm *postmaster) {
 // see it when they next wait for something, and end.
 func (s *Server) KillPostmaster(ctx context.Context) error {
 	pm := s.postmaster()
-	if pm == nil || !pm.running() {
+	if !pm.Running() {
 		return fmt.Errorf("kill the postmaster of %s: %w", s.Name(), ErrNotRunning)
 	}
-	_ = syscall.Kill(pm.pid, syscall.SIGKILL)
+	_ = syscall.Kill(pm.PID, syscall.SIGKILL)
 	select {
-	case <-pm.done:
+	case <-pm.Done:
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("kill the postmaster of %s: %w", s.Name(), context.Cause(ctx))
@@ -109,10 +111,10 @@ func (s *Server) KillPostmaster(ctx context.Context) error {
 func (s *Server) Freeze(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.pm == nil || !s.pm.running() {
+	if !s.pm.Running() {
 		return fmt.Errorf("freeze %s: %w", s.Name(), ErrNotRunning)
 	}
-	if err := stopAll(ctx, s.host.inst.program("postgres"), s.DataDir(), s.pm.pid); err != nil {
+	if err := stopAll(ctx, s.host.inst.program("postgres"), s.DataDir(), s.pm.PID); err != nil {
 		continueAll(s.host.inst.program("postgres"), s.DataDir())
 		return fmt.Errorf("freeze %s: %w", s.Name(), err)
 	}
@@ -151,13 +153,13 @@ func (s *Server) SetConf(key, value string) {
 func (s *Server) Reload() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.pm == nil || !s.pm.running() {
+	if !s.pm.Running() {
 		return fmt.Errorf("reload %s: %w", s.Name(), ErrNotRunning)
 	}
 	if err := s.writeConf(); err != nil {
 		return fmt.Errorf("reload %s: %w", s.Name(), err)
 	}
-	return syscall.Kill(s.pm.pid, syscall.SIGHUP)
+	return syscall.Kill(s.pm.PID, syscall.SIGHUP)
 }
 
 // Close kills the server, releases its port and removes its directory. It may be called

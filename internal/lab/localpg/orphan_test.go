@@ -69,7 +69,7 @@ func TestServersEndWithTheirOwner(t *testing.T) {
 
 func TestServersAreNotInOurProcessGroup(t *testing.T) {
 	s := startServer(t, ServerOptions{})
-	group, err := syscall.Getpgid(s.postmaster().pid)
+	group, err := syscall.Getpgid(s.postmaster().PID)
 	must(t, err)
 	if group == syscall.Getpgrp() {
 		t.Error("Ctrl-C would reach the server")

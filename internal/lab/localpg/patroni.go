@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"healer/internal/lab/child"
 	"healer/topology"
 )
 
@@ -27,7 +28,7 @@ type Patroni struct {
 	// data and ports are those of the two members; managers their Patroni, and then the third vote.
 	data     [2]string
 	ports    [2]int
-	managers [3]*postmaster
+	managers [3]*child.Process
 	// leads is which of them is the leader, starved whether the replica gets nothing more from it.
 	leads   int
 	starved bool
@@ -166,7 +167,7 @@ func (p *Patroni) manage(i int) error {
 func (p *Patroni) await(ctx context.Context, port int, sql string) error {
 	for {
 		var so bool
-		if !p.managers[slices.Index(p.ports[:], port)].running() {
+		if !p.managers[slices.Index(p.ports[:], port)].Running() {
 			return errors.New("patroni has ended")
 		}
 		conn, err := pgx.Connect(ctx, conninfo(port, superuser))
@@ -212,7 +213,7 @@ func (p *Patroni) Starve() error {
 // FailOver kills the leader and its Patroni at the same instant, and returns when the replica is promoted.
 // What it had not received is lost to it.
 func (p *Patroni) FailOver(ctx context.Context) error {
-	_ = syscall.Kill(p.managers[p.leads].pid, syscall.SIGKILL)
+	_ = syscall.Kill(p.managers[p.leads].PID, syscall.SIGKILL)
 	p.kill(p.leads)
 	if p.starved {
 		// The signal is there when the process wakes, so that it does not read what the kernel has for it.
@@ -258,8 +259,8 @@ func (p *Patroni) Close() {
 		if m == nil {
 			continue
 		}
-		_ = syscall.Kill(m.pid, syscall.SIGKILL)
-		<-m.done
+		_ = syscall.Kill(m.PID, syscall.SIGKILL)
+		<-m.Done
 	}
 	for member := range p.data {
 		p.kill(member)

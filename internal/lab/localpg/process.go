@@ -7,63 +7,32 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"healer/internal/lab/child"
 )
-
-// postmaster is a running server process that we are the parent of.
-type postmaster struct {
-	pid  int
-	done chan struct{} // closed once the process has been reaped
-	err  error         // how it ended; to be read after done
-}
-
-func (p *postmaster) running() bool {
-	select {
-	case <-p.done:
-		return false
-	default:
-		return true
-	}
-}
 
 // spawn starts the server program. It runs in its own process group, so that Ctrl-C at a
 // terminal reaches only us and we can stop the servers in order.
 //
 // If we die without doing so, the kernel sends the postmaster SIGQUIT, an immediate
-// shutdown, which ends its children too. That signal is bound to the thread that forked,
-// and Go ends threads when it likes: so one goroutine, locked to its thread, forks, waits
-// for the end, and thereby keeps the thread.
+// shutdown, which ends its children too.
 //
 // A frozen server would not take that signal. But its group is then without a parent in
 // our session, and the kernel continues the stopped members of such a group: the
 // postmaster wakes, finds SIGQUIT, and after 5 s kills the children that do not react.
-func spawn(program string, args []string, dir string, log *os.File, acc account, env ...string) (*postmaster, error) {
-	p := &postmaster{done: make(chan struct{})}
-	started := make(chan error)
-	go func() {
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		cmd := exec.Command(program, args...) //nolint:noctx // a server outlives the context of its start
-		cmd.Dir, cmd.Env = dir, append(childEnv(), env...)
-		cmd.Stdout, cmd.Stderr = log, log
-		cmd.SysProcAttr = &syscall.SysProcAttr{
-			Credential: acc.credential(), Setpgid: true, Pdeathsig: syscall.SIGQUIT,
-		}
-		if err := cmd.Start(); err != nil {
-			started <- err
-			return
-		}
-		p.pid = cmd.Process.Pid
-		started <- nil
-		p.err = cmd.Wait()
-		close(p.done)
-	}()
-	if err := <-started; err != nil {
+func spawn(program string, args []string, dir string, log *os.File, acc account, env ...string) (*child.Process, error) {
+	cmd := exec.Command(program, args...) //nolint:noctx // a server outlives the context of its start
+	cmd.Dir = dir
+	cmd.Env = append(childEnv(), env...)
+	cmd.Stdout, cmd.Stderr = log, log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: acc.credential(), Setpgid: true, Pdeathsig: syscall.SIGQUIT}
+	p, err := child.Start(cmd, nil)
+	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", program, err)
 	}
 	return p, nil

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"healer/internal/lab/child"
 	"healer/topology"
 )
 
@@ -48,7 +49,7 @@ type Server struct {
 	lease  *portLease
 	pinned bool // somebody may know the port: it does not change any more
 	conf   map[string]string
-	pm     *postmaster // the newest; nil before the first start
+	pm     *child.Process // the newest; nil before the first start
 	frozen bool
 	closed bool
 }
@@ -182,11 +183,10 @@ func (s *Server) DSNFor(database string) string { return conninfo(s.Port(), data
 
 // Running reports whether the postmaster exists; a frozen one does.
 func (s *Server) Running() bool {
-	pm := s.postmaster()
-	return pm != nil && pm.running()
+	return s.postmaster().Running()
 }
 
-func (s *Server) postmaster() *postmaster {
+func (s *Server) postmaster() *child.Process {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.pm
@@ -235,13 +235,13 @@ func (s *Server) startOnce(ctx context.Context) error {
 }
 
 // launch starts the postmaster.
-func (s *Server) launch() (*postmaster, error) {
+func (s *Server) launch() (*child.Process, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.closed:
 		return nil, errors.New("the server was closed")
-	case s.pm != nil && s.pm.running():
+	case s.pm.Running():
 		return nil, errors.New("the server is running already")
 	}
 	s.ClearStale()
@@ -271,14 +271,14 @@ func (s *Server) writeConf() error {
 
 // awaitReady waits until the postmaster is ready according to its pid file, and a
 // connection has succeeded.
-func (s *Server) awaitReady(ctx context.Context, pm *postmaster) error {
+func (s *Server) awaitReady(ctx context.Context, pm *child.Process) error {
 	for {
 		select {
-		case <-pm.done:
-			return fmt.Errorf("postgres ended: %w", errors.Join(pm.err, ErrNotRunning))
+		case <-pm.Done:
+			return fmt.Errorf("postgres ended: %w", errors.Join(pm.Err, ErrNotRunning))
 		default:
 		}
-		if f := readPidFile(s.DataDir()); f != nil && f.pid == pm.pid && (f.status == "ready" || f.status == "standby") {
+		if f := readPidFile(s.DataDir()); f != nil && f.pid == pm.PID && (f.status == "ready" || f.status == "standby") {
 			if conn, err := connect(ctx, s.DSNFor(superuser)); err == nil {
 				return conn.Close(ctx)
 			}

@@ -38,7 +38,7 @@ func TestServerSettings(t *testing.T) {
 
 func TestServerRunsAsAnotherUserThanRoot(t *testing.T) {
 	s := startServer(t, ServerOptions{})
-	info, err := os.Stat("/proc/" + itoa(s.postmaster().pid))
+	info, err := os.Stat("/proc/" + itoa(s.postmaster().PID))
 	must(t, err)
 	if st, ok := info.Sys().(*syscall.Stat_t); !ok || st.Uid == 0 {
 		t.Error("a backend runs as root")
@@ -90,7 +90,7 @@ func TestStartAfterAKillWhosePIDWasTakenAgain(t *testing.T) {
 	must(t, err)
 	must(t, s.Kill(ctx))
 	_, rest, _ := strings.Cut(string(lines), "\n")
-	must(t, os.WriteFile(pidFile, []byte(itoa(other.postmaster().pid)+"\n"+rest), 0o600))
+	must(t, os.WriteFile(pidFile, []byte(itoa(other.postmaster().PID)+"\n"+rest), 0o600))
 	must(t, s.Start(ctx))
 }
 
