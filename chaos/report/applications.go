@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"healer/internal/text/plot"
 )
 
 // section is a part of the document that some of the runs fill.
@@ -75,7 +77,7 @@ func overlapRuns(all []Result) string {
 			acknowledged, lost, pauses = acknowledged+r.Acknowledged, lost+r.Lost, append(pauses, float64(r.PauseMS))
 		}
 		overlapped := howMany(runs, func(r Result) bool { return r.AtOnce > 1 })
-		return []int{overlapped, acknowledged, lost, int(percentile(pauses, 50)), int(slices.Max(pauses)), howMany(runs, needsPerson)}
+		return []int{overlapped, acknowledged, lost, int(plot.Percentile(pauses, 50)), int(slices.Max(pauses)), howMany(runs, needsPerson)}
 	})
 }
 
@@ -125,7 +127,7 @@ func roamingRuns(all []Result) string {
 			times = append(times, float64(r.HealthyMS))
 		}
 		quorum := howMany(runs, func(r Result) bool { return r.Commit == "quorum" })
-		median, worst := int(percentile(times, 50)), int(slices.Max(times))
+		median, worst := int(plot.Percentile(times, 50)), int(slices.Max(times))
 		return []int{quorum, acknowledged, fewest, handovers, moves, median, worst, howMany(runs, needsPerson)}
 	})
 }

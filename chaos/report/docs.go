@@ -121,7 +121,8 @@ func loads(runs []Result) string {
 	if len(all) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" The machine's load at their ends: %.1f (p50), %.1f (p90), %.1f (max).", percentile(all, 50), percentile(all, 90), percentile(all, 100))
+	return fmt.Sprintf(" The machine's load at their ends: %.1f (p50), %.1f (p90), %.1f (max).",
+		plot.Percentile(all, 50), plot.Percentile(all, 90), plot.Percentile(all, 100))
 }
 
 // mixed represents versions that differ, and sorts last.
@@ -230,7 +231,7 @@ func losses(runs []Result) string {
 			if len(f.of) == 0 {
 				b.WriteString(" |")
 			} else {
-				fmt.Fprintf(&b, " %.0f |", percentile(f.of, f.p))
+				fmt.Fprintf(&b, " %.0f |", plot.Percentile(f.of, f.p))
 			}
 		}
 		b.WriteString("\n")

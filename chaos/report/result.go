@@ -142,16 +142,5 @@ func judged(all []Result) []Result {
 	return slices.DeleteFunc(slices.Clone(all), func(r Result) bool { return r.Trouble != "" })
 }
 
-// percentile returns the smallest value that p percent of all do not exceed (the nearest
-// rank); 0 if there are none.
-func percentile(all []float64, p float64) float64 {
-	if len(all) == 0 {
-		return 0
-	}
-	sorted := slices.Sorted(slices.Values(all))
-	rank := int(p/100*float64(len(sorted)) + 0.999999)
-	return sorted[min(max(rank, 1), len(sorted))-1]
-}
-
 // kindly renders the kind of a fault as words.
 func kindly(kind string) string { return strings.ReplaceAll(kind, "_", " ") }

@@ -29,10 +29,9 @@ func crashedFence(r rig) {
 	r.CaughtUp()
 }
 
-// written are rows that a node wrote one by one, the first with the key base. ends has
+// written are rows that a node wrote one by one. ends has
 // for each a log position after it and before the next one.
 type written struct {
-	base int
 	ends []topology.LSN
 }
 
@@ -45,7 +44,7 @@ func (r rig) write(node string, base int) (stop func() written) {
 	r.Must(err)
 	go func() {
 		defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-		w := written{base: base}
+		var w written
 		for ctx.Err() == nil {
 			var end string
 			if _, err := conn.Exec(ctx, "INSERT INTO kv VALUES ($1, 'crash')", base+len(w.ends)); err != nil {

@@ -78,10 +78,8 @@ func timesOf(first, all []time.Duration) *Times {
 
 // percentile is the smallest time that so many percent do not exceed, in
 // milliseconds.
-func percentile(ds []time.Duration, percent int) float64 {
-	sorted := slices.Sorted(slices.Values(ds))
-	i := (len(sorted)*percent + 99) / 100
-	return float64(sorted[max(i, 1)-1].Microseconds()) / 1000
+func percentile(ds []time.Duration, percent float64) float64 {
+	return float64(plot.Percentile(ds, percent).Microseconds()) / 1000
 }
 
 // Table writes the rows in Markdown.

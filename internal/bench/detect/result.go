@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"healer/internal/bench/figures"
+	"healer/internal/text/plot"
 )
 
 func plain(r *figures.Detection, tuned bool) *figures.Outcome {
@@ -32,13 +33,7 @@ func conclude(f *figures.Outcome) {
 	}
 	slices.Sort(f.Samples)
 	f.Trials = max(f.Trials, len(f.Samples))
-	f.P50, f.P99 = percentile(f.Samples, 0.50), percentile(f.Samples, 0.99)
-}
-
-// percentile returns the smallest value that the given share of the sorted ones does not
-// exceed.
-func percentile(sorted []float64, share float64) float64 {
-	return sorted[max(int(math.Ceil(share*float64(len(sorted))))-1, 0)]
+	f.P50, f.P99 = plot.Percentile(f.Samples, 50), plot.Percentile(f.Samples, 99)
 }
 
 func readBook(file string) (figures.Detections, error) {

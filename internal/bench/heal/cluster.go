@@ -55,7 +55,6 @@ type cluster struct {
 	*localcluster.Cluster
 
 	opts options
-	out  io.Writer
 	// far has the proxy by which each server is reached from other regions; none without a distance.
 	far   map[string]*localpg.Proxy
 	buses []*natsbus.Client
@@ -63,7 +62,7 @@ type cluster struct {
 }
 
 func newCluster(ctx context.Context, o options, out io.Writer) (_ *cluster, err error) {
-	c := &cluster{opts: o, out: out, seen: newReceivedEvents()}
+	c := &cluster{opts: o, seen: newReceivedEvents()}
 	view := func(agent string, a localcluster.Address) localcluster.Address {
 		a.DSN = c.dsn(agent, a.Node)
 		return a

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -45,22 +44,11 @@ func summarize(rounds []round, o options) figures.Healing {
 		}
 	}
 	r.Converged = r.ConvergedRuns == r.Runs
-	r.P50, r.P99, r.Max = percentile(r.Totals, 50), percentile(r.Totals, 99), percentile(r.Totals, 100)
+	r.P50, r.P99, r.Max = plot.Percentile(r.Totals, 50), plot.Percentile(r.Totals, 99), plot.Percentile(r.Totals, 100)
 	for n, all := range phases {
-		r.Phases[n] = figures.Spread{P50: percentile(all, 50), P99: percentile(all, 99)}
+		r.Phases[n] = figures.Spread{P50: plot.Percentile(all, 50), P99: plot.Percentile(all, 99)}
 	}
 	return r
-}
-
-// percentile returns the smallest value that p percent of all do not exceed (the nearest
-// rank); 0 without values.
-func percentile(all []float64, p float64) float64 {
-	if len(all) == 0 {
-		return 0
-	}
-	sorted := slices.Sorted(slices.Values(all))
-	rank := int(math.Ceil(p / 100 * float64(len(sorted))))
-	return sorted[max(rank, 1)-1]
 }
 
 // milliseconds rounds to one decimal.

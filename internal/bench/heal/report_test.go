@@ -16,31 +16,6 @@ import (
 	"healer/internal/bench/figures"
 )
 
-func TestPercentile(t *testing.T) {
-	t.Parallel()
-	var hundred []float64
-	for i := range 100 {
-		hundred = append(hundred, float64(100-i))
-	}
-	for _, c := range []struct {
-		all  []float64
-		p    float64
-		want float64
-	}{
-		{nil, 50, 0},
-		{[]float64{7}, 50, 7},
-		{[]float64{7}, 99, 7},
-		{[]float64{3, 1, 2}, 50, 2},
-		{hundred, 50, 50},
-		{hundred, 99, 99},
-		{hundred, 100, 100},
-	} {
-		if got := percentile(c.all, c.p); got != c.want {
-			t.Errorf("percentile %v of %d values: %v, want %v", c.p, len(c.all), got, c.want)
-		}
-	}
-}
-
 // rounds returns 4 runs, of which one did not converge.
 func rounds() []round {
 	var out []round

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"healer/events"
-	"healer/events/natsbus"
 	"healer/internal/command/cli"
 	"healer/internal/command/demo/show"
 	"healer/internal/command/demo/workload"
@@ -38,7 +37,6 @@ type run struct {
 	cluster *localcluster.Cluster
 	work    *workload.Workload
 	watch   *watcher
-	events  *natsbus.Client
 	killed  time.Time
 	burst   workload.Burst
 	signUps *workload.SignUps

@@ -89,7 +89,6 @@ func (r *run) subscribe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.events = client
 	r.onEnd(client.Close)
 	err = poll(ctx, func(context.Context) error {
 		if client.Connected() {

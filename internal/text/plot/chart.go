@@ -1,5 +1,11 @@
 package plot
 
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
 // Chart is a chart that can be drawn on a sheet: Lines, Bars or Histogram.
 type Chart interface {
 	// frame returns the axes and the shapes inside.
@@ -7,16 +13,13 @@ type Chart interface {
 }
 
 // Axis is one side of a chart. The zero Axis is linear, unnamed, and spans the
-// figures.
+// figures. A linear axis that shows amounts begins at zero.
 type Axis struct {
 	// Label says what the figures are, and their unit.
 	Label string
 	// Log makes the axis logarithmic, to the base of ten; figures that are not
 	// positive are left out.
 	Log bool
-	// Min and Max widen the range of the figures; both zero leave it unchanged. A linear
-	// axis that shows amounts begins at zero by itself.
-	Min, Max float64
 	// Ticks are the places of the marks; nil chooses round ones.
 	Ticks []float64
 }
@@ -91,12 +94,12 @@ func Sheet(columns int, charts ...Chart) []byte {
 	return w.close()
 }
 
-// Distribution returns a line with the share of values, 0 to 1, that are at most x. The
-// values must be sorted.
-func Distribution(name string, sorted []float64) Line {
-	l := Line{Name: name}
-	for i, v := range sorted {
-		l.Points = append(l.Points, Point{X: v, Y: float64(i+1) / float64(len(sorted))})
+// Percentile returns the smallest of the values that so many percent of them do not exceed; zero if there are none.
+func Percentile[T cmp.Ordered](values []T, percent float64) (value T) {
+	if len(values) == 0 {
+		return value
 	}
-	return l
+	sorted := slices.Sorted(slices.Values(values))
+	rank := int(math.Ceil(percent * float64(len(sorted)) / 100))
+	return sorted[max(rank, 1)-1]
 }

@@ -40,7 +40,9 @@ func samples() map[string][]byte {
 		Title: "Times", X: plot.Axis{Label: "ms"}, Bins: 5,
 		Values: []float64{1, 2, 2, 3, 3, 3, 4, 4, 4, 4, 9.9, 10},
 	}
-	share := plot.Lines{Title: "Shares", X: plot.Axis{Label: "ms"}, Y: plot.Axis{Label: "share"}, Lines: []plot.Line{plot.Distribution("all", []float64{1, 2, 2, 10})}}
+	share := plot.Lines{Title: "Shares", X: plot.Axis{Label: "ms"}, Y: plot.Axis{Label: "share"}, Lines: []plot.Line{
+		{Name: "all", Points: []plot.Point{{X: 1, Y: 0.25}, {X: 2, Y: 0.5}, {X: 2, Y: 0.75}, {X: 10, Y: 1}}},
+	}}
 	return map[string][]byte{
 		"lines.svg": plot.SVG(lines), "bars.svg": plot.SVG(bars), "histogram.svg": plot.SVG(histogram),
 		"sheet.svg": plot.Sheet(2, lines, bars, share),
@@ -105,4 +107,29 @@ func TestAnyFigures(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestPercentile(t *testing.T) {
+	t.Parallel()
+	var hundred []float64
+	for i := range 100 {
+		hundred = append(hundred, float64(100-i))
+	}
+	for _, c := range []struct {
+		all  []float64
+		p    float64
+		want float64
+	}{
+		{nil, 50, 0},
+		{[]float64{7}, 50, 7},
+		{[]float64{7}, 99, 7},
+		{[]float64{3, 1, 2}, 50, 2},
+		{hundred, 50, 50},
+		{hundred, 99, 99},
+		{hundred, 100, 100},
+	} {
+		if got := plot.Percentile(c.all, c.p); got != c.want {
+			t.Errorf("percentile %v of %d values: %v, want %v", c.p, len(c.all), got, c.want)
+		}
+	}
 }

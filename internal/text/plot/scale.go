@@ -22,13 +22,6 @@ func span(a Axis, vs []float64) (lo, hi float64, ok bool) {
 			lo, hi = min(lo, v), max(hi, v)
 		}
 	}
-	if a.Min != 0 || a.Max != 0 {
-		for _, v := range []float64{a.Min, a.Max} {
-			if a.shows(v) {
-				lo, hi = min(lo, v), max(hi, v)
-			}
-		}
-	}
 	return lo, hi, lo <= hi
 }
 
