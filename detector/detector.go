@@ -171,10 +171,7 @@ func (d *Detector) report(subject string, f Finding) {
 
 // evaluateSoon wakes the loop. Several calls may cause one evaluation.
 func (d *Detector) evaluateSoon() {
-	select {
-	case d.wake <- struct{}{}:
-	default:
-	}
+	beat.Signal(d.wake)
 }
 
 // loop evaluates whenever new evidence has arrived, and at least once per interval, because evidence expires and silence grows

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"sync"
+
+	"healer/internal/concurrent/beat"
 )
 
 // maxBacklog is how many verdicts may queue up for a slow reader. Beyond that, only the latest verdict for each node is kept.
@@ -81,10 +83,7 @@ func (w *watcher) put(vs []Verdict) {
 		w.queue = latest(w.queue)
 	}
 	w.mu.Unlock()
-	select {
-	case w.more <- struct{}{}:
-	default:
-	}
+	beat.Signal(w.more)
 }
 
 // latest keeps the last verdict of each node, in order.

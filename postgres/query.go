@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"healer/internal/concurrent/beat"
 	"healer/internal/sql/schema"
 )
 
@@ -91,10 +92,7 @@ func (s *Server) acquire(ctx context.Context) (*pgxpool.Conn, error) {
 
 func (s *Server) release(conn *pgxpool.Conn) {
 	conn.Release()
-	select {
-	case s.freed <- struct{}{}:
-	default:
-	}
+	beat.Signal(s.freed)
 }
 
 // Slow runs one statement that may take longer than the pool's statement_timeout, and scans its only row into dest, if given. It

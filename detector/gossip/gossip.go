@@ -18,6 +18,7 @@ import (
 	"healer/control"
 	"healer/detector"
 	"healer/internal/codes"
+	"healer/internal/concurrent/beat"
 )
 
 // Gossip implements detector.Gossip. It is safe for concurrent use.
@@ -214,10 +215,7 @@ func (g *Gossip) Send(evidence []detector.Evidence, urgent bool) {
 	g.sendAll(msgs)
 	g.stream(m)
 	if !urgent {
-		select {
-		case g.beat <- struct{}{}:
-		default:
-		}
+		beat.Signal(g.beat)
 		return
 	}
 	g.done.Go(func() {

@@ -15,6 +15,7 @@ import (
 	"healer/events"
 	"healer/events/natsbus/internal/outbox"
 	"healer/internal/codes"
+	"healer/internal/concurrent/beat"
 )
 
 // DuplicateWindow is for how long the stream remembers the ids of its events.
@@ -96,7 +97,7 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		return nil, openFault(o, err)
 	}
 	retry, recheck := make(chan struct{}, 1), make(chan struct{}, 1)
-	client, err := dial(ctx, o.DialOptions, func() { notify(recheck); notify(retry) })
+	client, err := dial(ctx, o.DialOptions, func() { beat.Signal(recheck); beat.Signal(retry) })
 	if err != nil {
 		return nil, errors.Join(err, box.Close())
 	}
@@ -223,12 +224,4 @@ func message(m outbox.Message) *nats.Msg {
 	msg.Header.Set("Content-Type", "application/cloudevents+json")
 	msg.Data = m.Body
 	return msg
-}
-
-// notify sends a value to a channel with room for one, unless it has one already.
-func notify(ch chan<- struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }

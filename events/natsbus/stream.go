@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"healer/events"
+	"healer/internal/concurrent/beat"
 )
 
 // What the stream keeps, when Healer makes it. If it exists already, only its
@@ -78,7 +79,7 @@ func (s *stream) state() (ready bool, replicas int, problem string) {
 }
 
 // check makes keep check the stream now.
-func (s *stream) check() { notify(s.recheck) }
+func (s *stream) check() { beat.Signal(s.recheck) }
 
 // keep checks the stream until ctx ends: often while something is wrong or it has
 // too few replicas, and every minute otherwise.
@@ -122,7 +123,7 @@ func (s *stream) note(replicas int, err error) {
 		s.ready, s.problem, s.since, s.warned = true, "", time.Time{}, false
 		if !was || wasReplicas != replicas {
 			s.log.Info("stream is ready", "stream", s.name, "replicas", replicas, "wanted", s.want.Replicas)
-			notify(s.retry)
+			beat.Signal(s.retry)
 		}
 		return
 	}

@@ -81,10 +81,7 @@ func (m *Member) Hear(member string, raw json.RawMessage) {
 
 // Wake tells the member that the result of Sense may have changed.
 func (m *Member) Wake() {
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
+	beat.Signal(m.wake)
 }
 
 // View returns the election as of this moment.

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"healer/internal/concurrent/beat"
 )
 
 // The reasons why a message is refused.
@@ -164,8 +166,8 @@ func (b *Box) Append(m Message) (bool, error) {
 		return false, fmt.Errorf("write to outbox: %w", err)
 	}
 	b.add(Entry{Seq: b.next, ID: m.ID, At: m.At, seg: seg, off: off, size: len(raw)})
-	signal(b.dirty)
-	signal(b.changed)
+	beat.Signal(b.dirty)
+	beat.Signal(b.changed)
 	return true, nil
 }
 
@@ -332,12 +334,4 @@ func (b *Box) closeFiles() error {
 	// A child process shares the lock between its fork and its exec, so closing the file may not release it.
 	errs = append(errs, syscall.Flock(int(b.lock.Fd()), syscall.LOCK_UN))
 	return errors.Join(append(errs, b.lock.Close())...)
-}
-
-// signal sends a value to a channel with room for one, unless it has one already.
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }

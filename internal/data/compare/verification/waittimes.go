@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"healer/internal/concurrent/beat"
 	"healer/internal/mesh"
 	"healer/topology"
 )
@@ -69,10 +70,7 @@ func (a *waitTimes) add(o Owed) {
 		entry.since = a.clock()
 	}
 	a.tables[o.Table] = waitTime{entry.since, o.At}
-	select {
-	case a.added <- struct{}{}:
-	default:
-	}
+	beat.Signal(a.added)
 }
 
 // compared records a comparison that started at the wall time began, when the clock showed clock. If the table was added again

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"healer/internal/concurrent/beat"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
 	"healer/internal/data/repair/repairs/permit"
@@ -151,10 +152,7 @@ func (w *Whole) await(ctx context.Context) bool {
 
 // Retry compares the tables with differing rows again now, and repairs them.
 func (w *Whole) Retry() {
-	select {
-	case w.retry <- struct{}{}:
-	default:
-	}
+	beat.Signal(w.retry)
 }
 
 // Owe requests a full comparison of a table as soon as possible.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"healer/internal/concurrent/beat"
 	"healer/internal/concurrent/parallel"
 	"healer/internal/data/migration/catalog"
 	"healer/internal/data/migration/ddl"
@@ -139,10 +140,7 @@ func (w *Watcher) judge(states map[string]state) {
 	for node, s := range schemas {
 		if w.latest[node] != s {
 			w.latest[node] = s
-			select {
-			case w.changed <- struct{}{}:
-			default:
-			}
+			beat.Signal(w.changed)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"healer/internal/codes"
+	"healer/internal/concurrent/beat"
 	"healer/internal/sql/db"
 	"healer/topology"
 )
@@ -108,13 +109,6 @@ type confirmer struct {
 	unanswered atomic.Int64
 }
 
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 func (c *confirmer) read(ctx context.Context) error {
 	sincePause := 0
 	for ctx.Err() == nil {
@@ -180,7 +174,7 @@ func (c *confirmer) collect(ctx context.Context, message []byte, passed topology
 	c.waiting.passed = max(c.waiting.passed, passed)
 	c.mu.Unlock()
 	if news || size >= chunkBytes {
-		signal(c.due)
+		beat.Signal(c.due)
 	}
 	if size >= unstoredBytes {
 		select {
@@ -198,7 +192,7 @@ func (c *confirmer) take(before chunk) (now chunk) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, c.waiting = c.waiting, chunk{data: before.data[:0], ends: before.ends[:0], passed: c.waiting.passed}
-	signal(c.taken)
+	beat.Signal(c.taken)
 	return now
 }
 

@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"healer/internal/concurrent/beat"
 	"healer/internal/sql/db"
 	"healer/topology"
 )
@@ -58,10 +59,7 @@ func Fetch(s *Stream) {
 	if s.follows == nil || s.follows.gathering == nil {
 		return
 	}
-	select {
-	case s.follows.gathering.asked <- struct{}{}:
-	default:
-	}
+	beat.Signal(s.follows.gathering.asked)
 }
 
 // Streams reports whether the server sends a stream's transactions as they are committed.

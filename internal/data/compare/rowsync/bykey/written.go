@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/concurrent/beat"
 	"healer/internal/data/server/wal"
 	"healer/internal/sql/db"
 	"healer/topology"
@@ -195,10 +196,7 @@ func (w *Writes) Await(ctx context.Context, until topology.LSN) error {
 	w.wanted = max(w.wanted, until)
 	w.mu.Unlock()
 	wal.Fetch(w.stream)
-	select {
-	case w.hurry <- struct{}{}:
-	default:
-	}
+	beat.Signal(w.hurry)
 	for {
 		passed, moved, err := w.watch(until)
 		switch {
