@@ -220,7 +220,7 @@ linters:
             - "!${config-path}/internal/{workflow,agent,command,bench}/**"
             - "!${config-path}/internal/data/{carry,unique,repair/repairs,compare/merge,compare/verification}/**"
           deny:
-            - {pkg: healer/internal/data/repair/repairs, desc: this package decides on no write}
+            - {pkg: healer/internal/data/repair/repairs$, desc: this package decides on no write}
             - {pkg: healer/internal/data/carry/apply, desc: this package applies no transactions}
         # The homes of the drivers.
         pgx:
