@@ -12,7 +12,7 @@ import (
 	"healer/topology"
 )
 
-func codes(n topology.NodeState) []string {
+func findingCodes(n topology.NodeState) []string {
 	var codes []string
 	for _, f := range n.Findings {
 		codes = append(codes, f.Code)
@@ -42,7 +42,7 @@ func TestFindingsOfSettings(t *testing.T) {
 	if major >= 18 {
 		want = append(want, "idle_replication_slot_timeout")
 	}
-	got := codes(n)
+	got := findingCodes(n)
 	for _, c := range want {
 		if !slices.Contains(got, c) {
 			t.Errorf("no finding %s in %v", c, got)
@@ -177,7 +177,7 @@ func TestFindingOfAPooler(t *testing.T) {
 	if f, ok := observed(t, e, "n1").Blocked(); !ok || f.Code != "pooler" {
 		t.Errorf("behind a pooler: %+v %v", f, ok)
 	}
-	if n := observed(t, e, "n2"); slices.Contains(codes(n), "pooler") {
+	if n := observed(t, e, "n2"); slices.Contains(findingCodes(n), "pooler") {
 		t.Errorf("behind a proxy of bytes: %+v", n.Findings)
 	}
 }
