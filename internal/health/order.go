@@ -25,7 +25,7 @@ func rowOrder(f Facts, n topology.NodeState) []Finding {
 		return nil // noTriggersKey says it, or nothing is wrong before the agents' first start
 	case !s.CanOrder:
 		why = "the event triggers are missing, or of an earlier version"
-		found.Remedy = "as a superuser on " + n.Name + ", run the SQL that healer grants prints"
+		found.Remedy = "as a superuser on " + n.Name + ", run the SQL that healer grants --readable prints"
 	case s.Settings.Origins == nil:
 		why = "agents have not switched the order of rows on"
 		found.Remedy = "upgrade all agents, and fix the other findings about event triggers and outside readers"

@@ -64,8 +64,8 @@ func triggers(f Facts, n topology.NodeState) []Finding {
 	if s == nil || !recordable && !s.Installed() {
 		return nil
 	}
-	found := Finding{Node: n.Name, Severity: Warning, Remedy: "as a superuser on " + n.Name + ", run the SQL that healer grants prints"}
-	if s.Superuser && recordable {
+	found := Finding{Node: n.Name, Severity: Warning, Remedy: "as a superuser on " + n.Name + ", run the SQL that healer grants --readable prints"}
+	if s.Replaceable() && recordable {
 		found.Remedy = "agents install them within a minute; or " + found.Remedy
 	}
 	switch {
@@ -75,8 +75,8 @@ func triggers(f Facts, n topology.NodeState) []Finding {
 		found.Code, found.Detail = journal.CodeMissing, "the event triggers that replicate migrations are not installed for Healer's role"
 	case s.Disabled:
 		found.Code, found.Detail = "ddl_triggers_disabled", "an event trigger _healer_ddl_... is disabled or dropped, so migrations on this node are not recorded as they should be"
-	case s.Version != journal.Version():
-		found.Code, found.Detail = "ddl_triggers_outdated", "the event triggers were installed by a different version of Healer"
+	case s.Version < journal.Version:
+		found.Code, found.Detail = "ddl_triggers_outdated", "the event triggers were installed by an earlier version of Healer"
 	case recordable && !s.Records() && len(f.Agents) > 0 && len(f.Config.Nodes) > 1 && allHaveTriggers(f):
 		found.Code, found.Detail = "ddl_triggers_idle", "the event triggers are installed, but agents have not switched them on"
 		found.Remedy = "check that mode is auto, Healer is not paused, and all agents have loaded a configuration " +

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -246,7 +246,7 @@ func (p *primaryCluster) configured(ctx context.Context, primary string) error {
 		if err != nil {
 			return fmt.Errorf("%s does not both record and wait for a quorum: %w", s.Name(), err)
 		}
-		if given := p.triggers[s.Name()]; !strings.Contains(given.sql, version) {
+		if given := p.triggers[s.Name()]; !regexp.MustCompile(`version\(\) .*\b` + version + `\b`).MatchString(given.sql) {
 			return fmt.Errorf("%s has the event triggers %s, which are not those of the %s build", s.Name(), version, given.build)
 		}
 		if is := writable(ctx, s); is != (s.Name() == primary) {

@@ -3,7 +3,6 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,24 +24,25 @@ type granted struct {
 
 func (a App) grantsCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "grants",
-		Short:   "Print the SQL that gives Healer's role its privileges",
-		Example: "  healer grants --config healer.yaml | psql -v ON_ERROR_STOP=1 -h n1 -d app\n  healer grants --config healer.yaml --role ops -o json",
+		Use:   "grants",
+		Short: "Print the SQL that gives Healer's role its privileges",
+		Example: "  healer grants --readable --config healer.yaml | psql -v ON_ERROR_STOP=1 -h n1 -d app\n" +
+			"  healer grants --readable --config healer.yaml --role ops -o json",
 		Long: `Print the SQL that gives Healer's role the privileges it needs, and no others. The command
 does not connect to any server. Run the SQL as a superuser in the database of each node,
 and again when a replicated object gets a new owner:
 
-    healer grants --config healer.yaml | psql -v ON_ERROR_STOP=1 -h n1 -d app
+    healer grants --readable --config healer.yaml | psql -v ON_ERROR_STOP=1 -h n1 -d app
 
-The statement that installs the event triggers is compressed, so that the output fits
-into an argument of psql -c. To review it, pass --readable.
+Without --readable, the statement that installs the event triggers is compressed. That
+form is only for scripts that pass the output to psql -c, which takes at most 128 KiB.
 
 With --role it needs no configuration file. docs/privileges.md explains each grant.`,
 		Args: NoArgs,
 	}
 	file, out := ConfigFlag(cmd), cmd.Flags().StringP("output", "o", "text", "how to write the result: `text|json`")
 	role := cmd.Flags().String("role", "healer", "the `ROLE` that the agents' DSNs name")
-	readable := cmd.Flags().Bool("readable", false, "do not compress the event triggers; too long for psql -c")
+	readable := cmd.Flags().Bool("readable", false, "print everything as plain SQL, with comments")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		// The first server needs its role before there is a file.
 		c, head := &config.Config{}, "To be run by a superuser in the database of each node"
@@ -74,7 +74,8 @@ With --role it needs no configuration file. docs/privileges.md explains each gra
 // chosenGrants are those that depend on the file. Without one they are those of the file that init writes by default.
 func chosenGrants(c *config.Config, role string, readable bool) (out []grants.Statement) {
 	rebuilds := c.Recovery.Rebuild != config.ReadmitByHand
-	if rebuilds || c.Recovery.Readmit != config.ReadmitByHand {
+	subscribes := rebuilds || c.Recovery.Readmit != config.ReadmitByHand || len(c.Nodes) == 1
+	if subscribes {
 		out = append(out, subscribing(role))
 	}
 	readOnly, quorum := c.Writers == config.WritersPrimary, c.Commit == config.CommitQuorum
@@ -99,10 +100,7 @@ func chosenGrants(c *config.Config, role string, readable bool) (out []grants.St
 	if len(c.Nodes) < 2 {
 		out = append(out, grants.Statement{Why: "To let a single server get a second node: the owner of most tables will own the publication and the subscriptions", SQL: firstOwner})
 	}
-	if len(c.Nodes) == 1 && !slices.Contains(out, subscribing(role)) {
-		out = append(out, subscribing(role))
-	}
-	if slices.Contains(out, subscribing(role)) {
+	if subscribes {
 		out = append(out, ifAllowed("To keep the passwords of subscriptions out of pg_stat_statements", "SET ON PARAMETER pg_stat_statements.track_utility", role))
 	}
 	if c.Schema.Triggers || c.Cluster == "" {
@@ -119,7 +117,7 @@ func eventTriggers(role string, readable bool) grants.Statement {
 	if readable {
 		return grants.Statement{Why: why, SQL: journal.Script(role)}
 	}
-	return grants.Statement{Why: why + ". healer grants --readable prints them uncompressed", SQL: journal.Packed(role)}
+	return grants.Statement{Why: why + ". healer grants --readable prints them as plain SQL", SQL: journal.Packed(role)}
 }
 
 // firstOwner does nothing on a server that has a peer.

@@ -86,7 +86,7 @@ func (a audit) each(work func(node string, n *nodeAudit) error) {
 
 func (n *nodeAudit) note(err error) {
 	if postgres.Is(err, "42501") {
-		err = fmt.Errorf("%w; Healer's role lacks a privilege: as a superuser, run the SQL that healer grants prints", err)
+		err = fmt.Errorf("%w; Healer's role lacks a privilege: as a superuser, run the SQL that healer grants --readable prints", err)
 	}
 	if err != nil {
 		n.problems = append(n.problems, err.Error())

@@ -129,7 +129,7 @@ func (m Mesh) level(ctx context.Context, tx transaction, now, want State) ([]Cha
 
 // unpermitted stands for the passwords, which may differ unseen.
 func unpermitted() Change {
-	return Change{Property: Property{Kind: kindSetting, Name: password}, Obstacle: "a superuser must first run the SQL that healer grants prints, on all nodes"}
+	return Change{Property: Property{Kind: kindSetting, Name: password}, Obstacle: "a superuser must first run the SQL that healer grants --readable prints, on all nodes"}
 }
 
 // asPrimary gives the roles the ids that they had on the primary, by which another node recognizes a renamed one.

@@ -65,7 +65,7 @@ func (m Mesh) Connect(ctx context.Context) (changed bool, _ error) {
 	}
 	// From now on PostgreSQL refuses a new subscription of a server that lacks the journal's table, so no such reader is missed.
 	m.Settings, err = m.withReaders(ctx, nodes, states)
-	cannotWithhold := slices.ContainsFunc(states, func(s State) bool { return s.Version == firstVersion })
+	cannotWithhold := slices.ContainsFunc(states, func(s State) bool { return s.Version == 1 })
 	if err != nil || !begun && cannotWithhold && len(m.Settings.Withheld) > 0 {
 		return changed, err
 	}
@@ -202,7 +202,7 @@ func run(ctx context.Context, s *postgres.Server, calls []call) error {
 
 func install(n topology.NodeState, s State) ([]call, error) {
 	switch {
-	case s.Superuser && (s.Version != Version() || s.Disabled):
+	case s.Replaceable() && (s.Version < Version || s.Disabled):
 		return []call{{sql: script("current_user", source())}}, nil
 	case s.Installed():
 		return nil, nil

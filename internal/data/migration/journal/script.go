@@ -7,7 +7,6 @@
 package journal
 
 import (
-	"crypto/sha256"
 	"embed"
 	"fmt"
 	"io/fs"
@@ -30,12 +29,11 @@ func source() string {
 	return all.String()
 }
 
-// Version identifies the objects that Script installs. It is a hash of the SQL files, so any edit, even of a comment, makes
-// installed copies outdated and requires a superuser to install them again.
-func Version() string { return fmt.Sprintf("%.6x", sha256.Sum256([]byte(source()))) }
+// Version is that of the objects which Script installs. Raise it with each change to their code.
+const Version = 3
 
-// scriptSQL installs the source %[3]s, of version %[2]s, for the role %[1]s. It first unpins and drops the event triggers, so
-// that they do not fire for the installation itself.
+// scriptSQL installs the source %[3]s, of version %[2]d, for the role %[1]s. It first unpins and drops the event
+// triggers, so that they do not fire for the installation itself.
 const scriptSQL = `DO $healer$
 DECLARE
 	agent name := %[1]s;
@@ -54,12 +52,17 @@ SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL client_min_messages = warning;
 SET LOCAL check_function_bodies = off;
 SET LOCAL standard_conforming_strings = on;
+IF (SELECT substring(prosrc FROM '''(\d{1,9})''')::integer > %[2]d FROM pg_proc
+	WHERE oid = to_regproc('healer_ddl.version')) THEN
+	RAISE WARNING 'the event triggers are left as they are, because a later version of Healer has installed them';
+	RETURN;
+END IF;
 UPDATE pg_depend SET deptype = 'n' FROM pg_event_trigger e WHERE (classid, objid, deptype) = (e.tableoid, e.oid, 'i') AND starts_with(evtname, '_healer_ddl_');
 FOR name IN SELECT evtname FROM pg_event_trigger WHERE starts_with(evtname, '_healer_ddl_') LOOP
 	EXECUTE format('DROP EVENT TRIGGER %%I', name);
 END LOOP;
 CREATE SCHEMA IF NOT EXISTS healer_ddl;
-CREATE OR REPLACE FUNCTION healer_ddl.version() RETURNS text LANGUAGE sql STABLE AS $$SELECT '%[2]s'$$;
+CREATE OR REPLACE FUNCTION healer_ddl.version() RETURNS text LANGUAGE sql STABLE AS $$SELECT '%[2]d'$$;
 %[3]sEND $healer$`
 
 // Script returns the statement with which a superuser installs or upgrades the objects in a database, and allows Healer's role to
@@ -67,4 +70,4 @@ CREATE OR REPLACE FUNCTION healer_ddl.version() RETURNS text LANGUAGE sql STABLE
 func Script(role string) string { return script(db.QuoteLiteral(role), source()) }
 
 // script is Script with the role given as an SQL expression.
-func script(role, source string) string { return fmt.Sprintf(scriptSQL, role, Version(), source) }
+func script(role, source string) string { return fmt.Sprintf(scriptSQL, role, Version, source) }

@@ -44,9 +44,8 @@ func (s Settings) equal(o Settings) bool {
 type State struct {
 	// Superuser is set if Healer's role can install the objects.
 	Superuser bool `json:"superuser"`
-	// Version is empty if the objects are not installed, or Healer's role may not use them. The remaining fields are then empty
-	// too.
-	Version  string   `json:"version"`
+	// Version is 0, and the remaining fields are empty, unless the objects are installed for Healer's role.
+	Version  int      `json:"number"`
 	Settings Settings `json:"settings"`
 	// Place is the node's index, which determines the values that it gets from a new sequence. It is unique among the nodes.
 	Place int `json:"place"`
@@ -65,13 +64,18 @@ type State struct {
 	Unpinned bool `json:"unpinned"`
 	// CanOrder is set if the objects are of a version that can keep rows in order.
 	CanOrder bool `json:"can_order"`
+	// Off is set, with Disabled, if a superuser has used the emergency switch of docs/privileges.md.
+	Off bool `json:"off"`
 	// Disabled is set if somebody has disabled or dropped one of the event triggers.
 	Disabled bool    `json:"disabled"`
 	Failure  Failure `json:"failure"`
 }
 
 // Installed reports whether the node has the objects, of any version.
-func (s State) Installed() bool { return s.Version != "" }
+func (s State) Installed() bool { return s.Version > 0 }
+
+// Replaceable reports whether an agent may install its own objects over whatever the node has.
+func (s State) Replaceable() bool { return s.Superuser && !s.Off && s.Version <= Version }
 
 // Records reports whether the node's schema changes are recorded.
 func (s State) Records() bool { return s.Settings.Record && len(s.Subscriptions) > 0 && !s.Disabled }
@@ -82,11 +86,9 @@ const installedSQL = `SELECT jsonb_build_object('superuser', (SELECT rolsuper FR
 	SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace JOIN pg_roles r ON r.oid = n.nspowner
 	WHERE n.nspname = 'healer_ddl' AND p.proname = 'state' AND r.rolsuper AND has_function_privilege(p.oid, 'EXECUTE')))`
 
-// firstVersion is that of the first released objects. Later ones report it too, and their own as "revision". Otherwise an agent of that
-// release would try to install its own over them, and fail to drop the pinned event triggers.
-const firstVersion = "7931c673ca8e"
-
-const stateSQL = `SELECT s || jsonb_build_object('version', coalesce(s -> 'revision', s -> 'version')) FROM healer_ddl.state() s`
+// stateSQL numbers the objects that have only a hash: those of the first release are version 1, and the others 2.
+const stateSQL = `SELECT jsonb_build_object('number', CASE WHEN s ? 'revision' THEN 2 ELSE 1 END) || s
+	FROM healer_ddl.state() s`
 
 // Read reads whether and how the DDL journal is installed on a node.
 func Read(ctx context.Context, s *postgres.Server) (State, error) {
@@ -98,5 +100,6 @@ func Read(ctx context.Context, s *postgres.Server) (State, error) {
 	if err == nil && found.Installed {
 		err = s.JSON(ctx, &found.State, stateSQL)
 	}
+	found.Disabled = found.Disabled || found.Off
 	return found.State, err
 }

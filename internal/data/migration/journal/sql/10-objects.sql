@@ -1,5 +1,3 @@
-COMMENT ON SCHEMA healer_ddl IS 'Replicates schema changes in order with the rows. healer uninstall removes it.';
-
 -- Each record is deleted by the transaction that inserts it, so only the WAL has any. The table is unlogged until every node
 -- has it, because a refresh of a subscription fails if its provider publishes a table that the subscriber lacks.
 CREATE UNLOGGED TABLE IF NOT EXISTS healer_ddl.journal (id uuid PRIMARY KEY, record jsonb NOT NULL);
@@ -91,3 +89,12 @@ BEGIN
 		RAISE insufficient_privilege USING MESSAGE = 'healer_ddl.journal must stay as Healer has made it';
 	END IF;
 END $$;
+
+-- Whether a superuser has used the emergency switch of docs/privileges.md.
+CREATE OR REPLACE FUNCTION healer_ddl.switched_off() RETURNS boolean LANGUAGE sql STABLE AS $$
+	SELECT obj_description('healer_ddl'::regnamespace, 'pg_namespace') IS NOT DISTINCT FROM 'switched off'
+$$;
+
+-- An installation ends that state, in which nothing has protected the journal.
+PERFORM healer_ddl.protect_journal() WHERE healer_ddl.switched_off();
+COMMENT ON SCHEMA healer_ddl IS 'Replicates schema changes in order with the rows. healer uninstall removes it.';

@@ -62,7 +62,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.explain_answer(words text[]) RETURNS text 
 		WHEN 'heal' THEN 'A link to %s is being healed.'
 		WHEN 'rival' THEN 'A migration on %s has the lock.'
 		WHEN 'lost' THEN 'It has ended on %s.'
-		WHEN 'old' THEN 'Node %s has the triggers of an earlier release; run the SQL of healer grants there.'
+		WHEN 'old' THEN 'Node %s has the triggers of an earlier release, or they are switched off; see healer doctor.'
 		WHEN 'mixed' THEN 'An agent is of an earlier release.'
 		WHEN 'part' THEN 'Some tables or partitions are left out: each takes a connection, and the other nodes cannot spare enough.'
 		ELSE 'No Healer agent answers in time.' END, words[3], coalesce(nullif(words[4], '0'), 'unknown: see pg_prepared_xacts'))

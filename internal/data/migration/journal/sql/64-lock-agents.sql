@@ -64,7 +64,8 @@ BEGIN
 	PERFORM pg_cancel_backend(pid) FROM healer_ddl.agent_sessions('healer: gate ' || migration) WHERE pid = ANY (opened);
 	PERFORM pg_advisory_lock_shared(0, unnest(sealed));
 	RETURN jsonb_build_object(
-		'outdated', (SELECT strpos(prosrc, 'take_gates') = 0 FROM pg_proc WHERE oid = 'healer_ddl.apply'::regproc),
+		'outdated', healer_ddl.switched_off()
+			OR (SELECT strpos(prosrc, 'take_gates') = 0 FROM pg_proc WHERE oid = 'healer_ddl.apply'::regproc),
 		'free', current_setting('max_connections')::integer
 			- (SELECT count(*) FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend'),
 		'fences', ARRAY(SELECT roname FROM pg_replication_origin WHERE starts_with(roname, 'healer:fence:')),

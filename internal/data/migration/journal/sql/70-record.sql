@@ -24,7 +24,8 @@ $$;
 CREATE OR REPLACE FUNCTION healer_ddl.active() RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
 	RETURN healer_ddl.settings() @> '{"record": true}' AND current_setting('server_version_num')::integer < 190000
-		AND NOT pg_replication_origin_session_is_setup() AND EXISTS (SELECT FROM healer_ddl.subscriptions());
+		AND NOT pg_replication_origin_session_is_setup() AND EXISTS (SELECT FROM healer_ddl.subscriptions())
+		AND NOT healer_ddl.switched_off();
 END $$;
 
 -- Whether the running statement is recorded. What is not is left to the agents, which compare the catalogs. finished says

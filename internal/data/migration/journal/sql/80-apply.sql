@@ -155,7 +155,7 @@ DECLARE
 	written jsonb := CASE WHEN r ->> 'script' = 'begin' THEN healer_ddl.writes() END;
 BEGIN
 	IF r -> 'version' <> '1' THEN
-		RAISE feature_not_supported USING MESSAGE = 'it was recorded by a newer Healer: upgrade this node''s agent, or run the SQL of healer grants here';
+		RAISE feature_not_supported USING MESSAGE = 'it was recorded by a newer Healer: upgrade this node''s agent, or run the SQL of healer grants --readable here';
 	ELSIF r ->> 'kind' = 'columns' THEN
 		PERFORM healer_ddl.take_columns(r);
 		RETURN false;

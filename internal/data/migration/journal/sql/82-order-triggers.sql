@@ -43,7 +43,7 @@ BEGIN
 END $$;
 
 -- The tables whose triggers are not as they should be. is_replicated() is too slow to ask about all.
-CREATE OR REPLACE FUNCTION healer_ddl.misordered(ordered boolean) RETURNS SETOF regclass LANGUAGE sql SECURITY DEFINER
+CREATE OR REPLACE FUNCTION healer_ddl.misordered(ordered boolean) RETURNS SETOF regclass LANGUAGE sql
 SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 	WITH replicated(id) AS (SELECT DISTINCT coalesce(relid::oid, part)
 		FROM unnest(healer_ddl.replicated_tables()) part LEFT JOIN pg_partition_ancestors(part) ON true WHERE ordered)

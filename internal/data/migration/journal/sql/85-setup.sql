@@ -116,16 +116,21 @@ BEGIN
 	END IF;
 END $$;
 
--- What an agent has to know to see whether anything is to be done. The Go constant firstVersion explains the two versions.
+-- What an agent has to know to see whether anything is to be done.
+-- Agents of the first two releases install their own objects over these unless they find their hash, in "version" and
+-- "revision". They also do if "disabled" is set, so that leaves out the emergency switch.
 CREATE OR REPLACE FUNCTION healer_ddl.state() RETURNS jsonb LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 	WITH subscribed AS (SELECT s.subname, s.subowner FROM healer_ddl.subscriptions() j JOIN pg_subscription s ON s.oid = j.id)
-	SELECT jsonb_build_object('version', '7931c673ca8e', 'revision', healer_ddl.version(), 'settings', healer_ddl.settings(), 'place', (SELECT last_value FROM healer_ddl.place),
+	SELECT jsonb_build_object('version', '7931c673ca8e', 'revision', '6305b287ded6',
+		'number', healer_ddl.version()::integer, 'off', healer_ddl.switched_off(),
+		'settings', healer_ddl.settings(), 'place', (SELECT last_value FROM healer_ddl.place),
 		'publications', ARRAY(SELECT pubname FROM healer_ddl.publications_of('healer_ddl.journal'::regclass) WHERE pubinsert AND pubdelete),
 		'subscriptions', ARRAY(SELECT subname FROM subscribed, pg_class c WHERE c.oid = 'healer_ddl.journal'::regclass AND pg_has_role(subowner, c.relowner, 'SET')),
 		'untidy', healer_ddl.untidy(), 'failure', (SELECT last_value FROM healer_ddl.failure), 'read_only', ARRAY(SELECT healer_ddl.unexempt()),
 		'unfit', EXISTS (SELECT FROM healer_ddl.incomparable(NULL)) OR EXISTS (SELECT FROM healer_ddl.misowned()),
 		'unrecorded', healer_ddl.has_unrecorded_event_triggers(), 'unpinned', healer_ddl.unpinned(), 'can_order', true,
-		'disabled', (SELECT count(*) <> 7 FROM pg_event_trigger WHERE starts_with(evtname, '_healer_ddl_') AND evtenabled = 'A'))
+		'disabled', NOT healer_ddl.switched_off()
+			AND (SELECT count(*) <> 7 FROM pg_event_trigger WHERE starts_with(evtname, '_healer_ddl_') AND evtenabled = 'A'))
 $$;
 
 -- Removes everything, and gives the subscriptions back. A role stays while another database uses it.

@@ -52,7 +52,7 @@ BEGIN
 		PERFORM set_config('default_transaction_read_only', 'on', false);
 	END IF;
 EXCEPTION WHEN OTHERS THEN
-	RAISE LOG 'Healer cannot tell whether this session may write: % (run the output of healer grants again)', SQLERRM;
+	RAISE LOG 'Healer cannot tell whether this session may write: % (run the output of healer grants --readable again)', SQLERRM;
 END $$;
 
 CREATE OR REPLACE FUNCTION healer_ddl.renew_permit() RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -74,7 +74,8 @@ $$;
 -- login trigger, which a physical standby refuses to a serializable transaction: clients with that default could not log in there.
 CREATE OR REPLACE FUNCTION healer_ddl.wants_login_trigger() RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-	IF current_setting('event_triggers', true) IS DISTINCT FROM 'on' OR NOT healer_ddl.switched() OR to_regclass('healer_ddl.permit') IS NULL THEN
+	IF current_setting('event_triggers', true) IS DISTINCT FROM 'on' OR healer_ddl.switched_off()
+		OR NOT healer_ddl.switched() OR to_regclass('healer_ddl.permit') IS NULL THEN
 		RETURN false;
 	ELSIF NOT EXISTS (SELECT FROM pg_stat_get_wal_senders() w WHERE state IN ('catchup', 'streaming')
 		AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = w.pid AND slot_type = 'logical'))

@@ -29,7 +29,8 @@ EXECUTE format('GRANT EXECUTE ON FUNCTION healer_ddl.state, healer_ddl.exempt_wo
 	healer_ddl.skip_oids, healer_ddl.login_state, healer_ddl.fit_login_trigger, healer_ddl.renew_permit, healer_ddl.revoke_permit, healer_ddl.end_shut_out,
 	healer_ddl.end_readers, healer_ddl.pin_triggers, healer_ddl.receive_tables, healer_ddl.misordered, healer_ddl.order_tables,
 	healer_ddl.await_migrations, healer_ddl.answer_migration, healer_ddl.note_contention, healer_ddl.send_passes, healer_ddl.steer_gates,
-	healer_ddl.keep_gates, healer_ddl.close_gate TO %I', agent);
+	healer_ddl.keep_gates, healer_ddl.close_gate, healer_ddl.order_triggers, healer_ddl.has_natural_key,
+	healer_ddl.locks_too_much, healer_ddl.replicated_tables, healer_ddl.is_replicated, healer_ddl.tree TO %I', agent);
 
 -- Triggers fire in the order of their names. These come before the application's, whose own commands may build on the recorded one.
 -- They fire ALWAYS, because migrations set session_replication_role to get past foreign keys.
