@@ -60,7 +60,7 @@ func states() map[string]rule {
 		"28000": {permanent, "check pg_hba.conf, and that the role exists and may log in"},
 		"28P01": {permanent, "check the password in the dsn, PGPASSWORD or the password file"},
 		"3D000": {permanent, "check dbname in the dsn"},
-		"42501": {permanent, "GRANT the missing privilege to Healer's role; `healer doctor` and `healer grants` print the statements"},
+		"42501": {permanent, "GRANT the missing privilege to Healer's role; `healer doctor` and `healer grants --readable` print the statements"},
 		"42704": {permanent, "the object does not exist (any more)"},
 		"42883": {permanent, "the function does not exist: PostgreSQL 16 or newer is needed"},
 		"42P01": {permanent, "the relation does not exist"},

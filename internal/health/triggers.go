@@ -29,8 +29,8 @@ func noTriggersKey(f Facts) []Finding {
 		detail += ", and " + overtakingRisk
 	}
 	return []Finding{codes.New("no_ddl_triggers").
-		Remedyf("add %s to the configuration file, run the SQL that healer grants prints, and reload the agents: "+
-			"docs/migrations.md#switch-it-on", keys).
+		Remedyf("add %s to the configuration file, run the SQL that healer grants --readable prints, "+
+			"and reload the agents: docs/migrations.md#switch-it-on", keys).
 		Reportf(Info, "%s", detail)}
 }
 

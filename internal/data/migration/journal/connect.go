@@ -183,6 +183,13 @@ type call struct {
 	args []any
 }
 
+func callIf(needed bool, sql string, args ...any) []call {
+	if !needed {
+		return nil
+	}
+	return []call{{sql, args}}
+}
+
 // run executes each call in its own transaction. An advisory lock keeps two agents from doing so at once.
 func run(ctx context.Context, s *postgres.Server, calls []call) error {
 	for _, c := range calls {
@@ -208,36 +215,24 @@ func install(n topology.NodeState, s State) ([]call, error) {
 		return nil, nil
 	}
 	return nil, codes.New(CodeMissing).On(n.Name).
-		Remedyf("run the output of healer grants on %s as a superuser", n.Name).
+		Remedyf("run the output of healer grants --readable on %s as a superuser", n.Name).
 		Errorf("the event triggers are not installed on %s, and Healer's role is not allowed to install them", n.Name)
 }
 
 func pin(_ topology.NodeState, s State) ([]call, error) {
-	if !s.Unpinned {
-		return nil, nil
-	}
-	return []call{{sql: "SELECT healer_ddl.pin_triggers()"}}, nil
+	return callIf(s.Unpinned, "SELECT healer_ddl.pin_triggers()"), nil
 }
 
 func tidy(_ topology.NodeState, s State) ([]call, error) {
-	if !s.Untidy {
-		return nil, nil
-	}
-	return []call{{sql: "SELECT healer_ddl.tidy()"}}, nil
+	return callIf(s.Untidy, "SELECT healer_ddl.tidy()"), nil
 }
 
 func fit(_ topology.NodeState, s State) ([]call, error) {
-	if !s.Unfit {
-		return nil, nil
-	}
-	return []call{{sql: "SELECT healer_ddl.fit_workers()"}}, nil
+	return callIf(s.Unfit, "SELECT healer_ddl.fit_workers()"), nil
 }
 
 func (m Mesh) recordEventTriggers(n topology.NodeState, s State) ([]call, error) {
-	if !s.Unrecorded || n.Name != m.Primary {
-		return nil, nil
-	}
-	return []call{{sql: "SELECT healer_ddl.record_event_triggers()"}}, nil
+	return callIf(s.Unrecorded && n.Name == m.Primary, "SELECT healer_ddl.record_event_triggers()"), nil
 }
 
 func (m Mesh) publish(n topology.NodeState, s State) (calls []call, _ error) {
@@ -251,19 +246,15 @@ func (m Mesh) publish(n topology.NodeState, s State) (calls []call, _ error) {
 
 // publishIn publishes the journal for a peer that subscribes to the given publications.
 func (s State) publishIn(publications []string) []call {
-	if slices.ContainsFunc(publications, func(p string) bool { return slices.Contains(s.Publications, p) }) {
-		return nil
-	}
-	return []call{{"SELECT healer_ddl.publish($1::text[]::name[])", []any{publications}}}
+	has := slices.ContainsFunc(publications, func(p string) bool { return slices.Contains(s.Publications, p) })
+	return callIf(!has, "SELECT healer_ddl.publish($1::text[]::name[])", publications)
 }
 
 func (m Mesh) subscribe(n topology.NodeState, s State) ([]call, error) {
 	names := m.subscriptions(n)
-	calls := m.exempt(s, names)
-	if len(calls) > 0 {
-		calls = append(calls, call{sql: "SELECT healer_ddl.restart_workers()"})
-	}
-	return append(calls, s.receiveBy(names)...), nil
+	exempt := m.exempt(s, names)
+	restart := callIf(len(exempt) > 0, "SELECT healer_ddl.restart_workers()")
+	return slices.Concat(exempt, restart, s.receiveBy(names)), nil
 }
 
 // subscriptions returns the names of a node's subscriptions to the other nodes.
@@ -278,19 +269,15 @@ func (m Mesh) subscriptions(n topology.NodeState) (names []string) {
 
 // exempt allows the apply workers of these subscriptions to run DDL on a read-only node, once they have restarted.
 func (m Mesh) exempt(s State, names []string) []call {
-	if !m.ReadOnly || !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(s.ReadOnly, name) }) {
-		return nil
-	}
-	return []call{{"SELECT healer_ddl.exempt_workers($1::text[]::name[])", []any{names}}}
+	unexempt := slices.ContainsFunc(names, func(name string) bool { return slices.Contains(s.ReadOnly, name) })
+	return callIf(m.ReadOnly && unexempt, "SELECT healer_ddl.exempt_workers($1::text[]::name[])", names)
 }
 
 // receiveBy makes these subscriptions receive the journal. names must include all of the node's subscriptions in the mesh,
 // because the journal table's owner must be a role that every one of them can use.
 func (s State) receiveBy(names []string) []call {
-	if !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(s.Subscriptions, name) }) {
-		return nil
-	}
-	return []call{{"SELECT healer_ddl.subscribe($1::text[]::name[])", []any{names}}}
+	lacking := slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(s.Subscriptions, name) })
+	return callIf(lacking, "SELECT healer_ddl.subscribe($1::text[]::name[])", names)
 }
 
 func (m Mesh) configure(s State, place int) ([]call, error) {

@@ -76,7 +76,6 @@ CREATE OR REPLACE FUNCTION healer_ddl.subscribe(subscriptions name[]) RETURNS vo
 SET search_path = pg_catalog, pg_temp SET healer_ddl.depth = 1 AS $$
 DECLARE
 	owner name := healer_ddl.journal_owner(subscriptions);
-	reader name;
 BEGIN
 	IF owner IS NULL THEN
 		RAISE object_not_in_prerequisite_state USING MESSAGE = format('the subscriptions %s have different owners: give them to one role', subscriptions);
