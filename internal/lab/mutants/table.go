@@ -95,7 +95,7 @@ func All() []Mutant {
 		}},
 		// Each check alone keeps the successor from serving: its own quorum includes a node that has the last commit.
 		{Name: "serve_early", What: "a new primary serves while the nodes that have confirmed the last commits are away", Quorum: true, edits: []edit{
-			{"internal/primary/role/takeover.go", `old, obs); why != ""`, `old, obs); why != "" && s.node == ""`},
+			{"internal/primary/role/takeover.go", `for _, old := range lost {`, `for _, old := range lost[:0] {`},
 			{"internal/primary/role/takeover.go", `return s.reading.needed`, `return 0`},
 			{"internal/primary/role/writable.go", `return s.reading.lacking`, `return ""`},
 		}},
