@@ -39,24 +39,17 @@ func (a App) agents(cmd *cobra.Command, file, node, addr string) ([]answer, erro
 	if err != nil {
 		return nil, err
 	}
-	if node != "" {
-		if n, ok := c.Node(node); ok {
-			return []answer{{Node: n.Name, API: n.API}}, nil
+	var agents []answer
+	for _, m := range c.Members() {
+		if node == "" || m.Name == node {
+			agents = append(agents, answer{Node: m.Name, API: m.API})
 		}
-		if w, ok := c.Witness(node); ok {
-			return []answer{{Node: w.Name, API: w.API}}, nil
-		}
+	}
+	if len(agents) == 0 {
 		return nil, &hinted{
 			code: exitUsage, err: fmt.Errorf("configuration file %s has no node %s", file, quote(node)),
 			hint: "its nodes are " + strings.Join(c.Names(), ", "),
 		}
-	}
-	agents := make([]answer, 0, len(c.Nodes))
-	for _, n := range c.Nodes {
-		agents = append(agents, answer{Node: n.Name, API: n.API})
-	}
-	for _, w := range c.Witnesses {
-		agents = append(agents, answer{Node: w.Name, API: w.API})
 	}
 	return agents, nil
 }

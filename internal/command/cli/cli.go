@@ -137,3 +137,19 @@ func NoArgs(cmd *cobra.Command, args []string) error {
 	}
 	return nil
 }
+
+// OneArg refuses any other number of arguments than one, and says what the command needs.
+func OneArg(needs string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) != 1 {
+			return Usage(cmd, errors.New(quote(cmd.CommandPath())+" needs "+needs))
+		}
+		return nil
+	}
+}
+
+// Parent returns a command that only has subcommands, and shows its help if none is named.
+func Parent(use, short string, args cobra.PositionalArgs) *cobra.Command {
+	help := func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+	return &cobra.Command{Use: use, Short: short, Args: args, RunE: help}
+}

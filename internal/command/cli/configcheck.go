@@ -14,10 +14,7 @@ import (
 )
 
 func (a App) configCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "config", Short: "Check the configuration file, or print one for HAProxy", Args: subcommand,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	cmd := Parent("config", "Check the configuration file, or print one for HAProxy", subcommand)
 	cmd.AddCommand(a.configCheckCommand(), a.haproxyCommand())
 	return cmd
 }

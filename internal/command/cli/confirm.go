@@ -12,8 +12,8 @@ import (
 
 // Confirm shows what would be done and what that means, on standard error, and asks for the name.
 // Any other answer is an error with exit code 1.
-func Confirm(cmd *cobra.Command, name, means string, show func(io.Writer) error) error {
-	if err := show(cmd.ErrOrStderr()); err != nil {
+func Confirm(cmd *cobra.Command, name, means string, show func(io.Writer)) error {
+	if err := writeText(cmd.ErrOrStderr(), show); err != nil {
 		return err
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s Type its name to confirm: ", means)

@@ -65,3 +65,12 @@ func (a App) printError(err error) {
 }
 
 func quote(s string) string { return "`" + s + "`" }
+
+// WithCode gives an error that exit code, unless it has one.
+func WithCode(code int, err error) error {
+	var exit *Exit
+	if err == nil || errors.As(err, &exit) {
+		return err
+	}
+	return &Exit{Code: code, Err: err}
+}

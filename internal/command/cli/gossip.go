@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
@@ -9,10 +10,7 @@ import (
 )
 
 func (a App) gossipCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "gossip", Short: "Create keys that encrypt the gossip between agents", Args: subcommand,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	cmd := Parent("gossip", "Create keys that encrypt the gossip between agents", subcommand)
 	cmd.AddCommand(gossipKeygenCommand())
 	return cmd
 }
@@ -32,13 +30,8 @@ encrypts with the first key of its file, and accepts all of them.
 	out := outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		key := gossip.NewKey()
-		if *out == asJSON {
-			return WriteJSON(cmd.OutOrStdout(), struct {
-				Key string `json:"key"`
-			}{key})
-		}
-		_, err := fmt.Fprintln(cmd.OutOrStdout(), key)
-		return err
+		result := map[string]string{"key": key}
+		return Show(cmd.OutOrStdout(), *out, result, func(w io.Writer) { fmt.Fprintln(w, key) })
 	}
 	return cmd
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"time"
@@ -14,10 +15,7 @@ import (
 )
 
 func (a App) nodeCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "node", Short: "List, add, drop, readmit or rebuild nodes; announce maintenance", Args: subcommand,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	cmd := Parent("node", "List, add, drop, readmit or rebuild nodes; announce maintenance", subcommand)
 	cmd.AddCommand(a.maintenanceCommand())
 	cmd.AddCommand(a.NodeCommands...)
 	return cmd
@@ -40,12 +38,7 @@ While a node under maintenance is down, recoveries of other nodes wait for it.
 
 From PostgreSQL 17 on, you can run pg_upgrade on the node meanwhile. To allow that,
 Healer's slots on it disappear when its server stops, and are created again afterwards.`),
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return Usage(cmd, errors.New(quote(cmd.CommandPath())+" needs the name of one NODE"))
-			}
-			return nil
-		},
+		Args: OneArg("the name of one NODE"),
 	}
 	f := a.steerFlagsOf(cmd)
 	f.waitFor(cmd, handoverWait)
@@ -64,14 +57,10 @@ Healer's slots on it disappear when its server stops, and are created again afte
 		got, err := a.steerAgents(cmd, f, func(ctx context.Context, client *http.Client, addr, token string) (api.Controlled, error) {
 			return api.PostMaintenance(ctx, client, addr, token, ask)
 		})
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case *f.out == asJSON:
-			return WriteJSON(cmd.OutOrStdout(), got)
 		}
-		_, err = fmt.Fprintln(cmd.OutOrStdout(), maintained(got))
-		return err
+		return Show(cmd.OutOrStdout(), *f.out, got, func(w io.Writer) { fmt.Fprintln(w, maintained(got)) })
 	}
 	return cmd
 }

@@ -72,8 +72,13 @@ func Show(w io.Writer, output string, v any, table func(io.Writer)) error {
 	if output == asJSON {
 		return WriteJSON(w, v)
 	}
+	return writeText(w, table)
+}
+
+// writeText collects the text first, so that only one write can fail.
+func writeText(w io.Writer, text func(io.Writer)) error {
 	var b strings.Builder
-	table(&b)
+	text(&b)
 	_, err := io.WriteString(w, b.String())
 	return err
 }

@@ -9,12 +9,7 @@ import (
 )
 
 func (a App) quorumCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "quorum",
-		Short: "Let commits complete without a quorum, or require it again",
-		Args:  subcommand,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	cmd := Parent("quorum", "Let commits complete without a quorum, or require it again", subcommand)
 	cmd.AddCommand(a.waiveCommand(), a.requireCommand())
 	return cmd
 }

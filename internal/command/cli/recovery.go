@@ -19,10 +19,7 @@ import (
 const lastRecovery = "last"
 
 func (a App) recoveryCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "recovery", Short: "Show, approve, cancel, retry or run recoveries", Args: subcommand,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	cmd := Parent("recovery", "Show, approve, cancel, retry or run recoveries", subcommand)
 	cmd.AddCommand(
 		a.recoveryHistoryCommand(), a.recoveryShowCommand(),
 		a.approveCommand(), a.cancelCommand(), a.ackCommand(),
@@ -94,12 +91,7 @@ every run, but has the most details about its own.
 All conflicts are counted, and the first 1,000 of each run are listed.
 
 -o html writes a self-contained page with a timeline.`),
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return Usage(cmd, errors.New(quote(cmd.CommandPath())+" needs the ID of one recovery, or "+quote(lastRecovery)))
-			}
-			return nil
-		},
+		Args: OneArg("the ID of one recovery, or " + quote(lastRecovery)),
 	}
 	f := recoveryFlagsOf(cmd)
 	most := cmd.Flags().Int("conflicts", 20, "how many conflicts of each run the table lists")

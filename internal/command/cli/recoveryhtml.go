@@ -105,18 +105,8 @@ func countsHTML(counts []topology.ConflictCount) g.Node {
 func listedHTML(conflicts []topology.RowConflict) g.Node {
 	return htmldoc.Table(htmldoc.Headings("On", "Row", "Kind", "Write", "Met", "Action"),
 		g.Map(conflicts, func(c topology.RowConflict) g.Node {
-			met := "no row"
-			if c.Local != nil {
-				met = byWhom(*c.Local)
-			}
-			if len(c.OtherKey) > 0 {
-				met += " in row (" + keyText(c.OtherKey) + ")"
-			}
-			if c.Constraint != "" {
-				met += ", constraint " + c.Constraint
-			}
 			return h.Tr(htmldoc.Cell(c.Node), htmldoc.Code(c.Table+" ("+keyText(c.Key)+")"), htmldoc.Cell(string(c.Kind)),
-				htmldoc.Cell(byWhom(c.Remote)), htmldoc.Cell(met), htmldoc.Cell(c.Action))
+				htmldoc.Cell(byWhom(c.Remote)), htmldoc.Cell(met(c)), htmldoc.Cell(c.Action))
 		}))
 }
 

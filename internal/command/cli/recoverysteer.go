@@ -58,7 +58,7 @@ Approve a plan that is waiting in mode: advise. You approve the plan as it is no
 --plan you approve only the version with that shape, as shown by "healer status -o json"
 and the event recovery.planned. If the plan changes before it runs, the new one waits for
 another approval.`),
-		Args: oneRecovery,
+		Args: OneArg("the ID of one recovery"),
 	}
 	f := a.steerFlagsOf(cmd)
 	shape := cmd.Flags().String("plan", "", "approve only the plan of this `SHAPE`")
@@ -78,7 +78,7 @@ Stop a recovery at once, and keep it from starting again until "healer recovery 
 Transactions that were already replayed stay applied, and are reported. The recovery's
 slot copies, locks and marks are released. The lost node stays fenced until it is up
 again; then replication from it resumes.`),
-		Args: oneRecovery,
+		Args: OneArg("the ID of one recovery"),
 	}
 	f := a.steerFlagsOf(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -111,13 +111,6 @@ Like every order to the agents, this needs their token (api.token_file, which
 		return a.steer(cmd, f, api.Ack, api.SteerRequest{Recovery: strings.Join(args, ""), Node: *failed})
 	}
 	return cmd
-}
-
-func oneRecovery(cmd *cobra.Command, args []string) error {
-	if len(args) != 1 {
-		return Usage(cmd, errors.New(quote(cmd.CommandPath())+" needs the ID of one recovery"))
-	}
-	return nil
 }
 
 // steer sends the command to the first agent that accepts it, which informs the others.

@@ -73,10 +73,7 @@ func (p *page) run(r api.Run, most int) {
 	}
 	rows := make([][]cell, 0, len(r.Steps))
 	for _, s := range r.Steps {
-		said := s.Evidence
-		if s.Error != "" {
-			said = s.Error
-		}
+		said := detail(s)
 		if s.Hint != "" && s.Hint != r.Hint {
 			said += " (" + s.Hint + ")"
 		}
@@ -104,22 +101,12 @@ func (p *page) conflicts(r api.Run, most int) {
 	shown := r.Listed[:min(most, len(r.Listed))]
 	rows := make([][]cell, 0, len(shown))
 	for _, c := range shown {
-		local := "no row"
-		if c.Local != nil {
-			local = byWhom(*c.Local)
-		}
-		if c.OtherKey != nil {
-			local += " in row (" + keyText(c.OtherKey) + ")"
-		}
-		if c.Constraint != "" {
-			local += ", constraint " + c.Constraint
-		}
 		rows = append(rows, []cell{
 			{text: c.Node},
 			{text: c.Table + " (" + keyText(c.Key) + ")"},
 			{text: string(c.Kind)},
 			{text: byWhom(c.Remote)},
-			{text: local},
+			{text: met(c)},
 			{c.Action, actionTone(c.Action)},
 		})
 	}
@@ -127,6 +114,21 @@ func (p *page) conflicts(r api.Run, most int) {
 	if rest := r.Conflicts - int64(len(shown)); rest > 0 && len(r.ConflictCounts) > 0 {
 		p.line(cell{fmt.Sprintf("%d more: --conflicts N lists more of them, -o json the first %d", rest, topology.ListedConflicts), faint})
 	}
+}
+
+// met describes the row that a conflicting write has met.
+func met(c topology.RowConflict) string {
+	text := "no row"
+	if c.Local != nil {
+		text = byWhom(*c.Local)
+	}
+	if len(c.OtherKey) > 0 {
+		text += " in row (" + keyText(c.OtherKey) + ")"
+	}
+	if c.Constraint != "" {
+		text += ", constraint " + c.Constraint
+	}
+	return text
 }
 
 func byWhom(w topology.RowWrite) string {

@@ -18,10 +18,7 @@ import (
 )
 
 func (a App) repairsCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "repairs", Short: "List, show, undo and approve repairs of rows", Args: subcommand,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	cmd := Parent("repairs", "List, show, undo and approve repairs of rows", subcommand)
 	cmd.AddCommand(a.RepairCommands...)
 	cmd.AddCommand(a.approveRepairCommand())
 	return cmd

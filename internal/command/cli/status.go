@@ -73,7 +73,8 @@ is not known, because no agent answers or none has observed it yet.`),
 	all := cmd.Flags().BoolP("all", "a", false, "also show what is in order: round trips, progress, slots, the last recovery, events and hooks")
 	limit := cmd.Flags().Duration("timeout", 3*time.Second, "how long to wait for the agents")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return unknownUnless(func() error {
+		// An error must not exit with 1, which means that the cluster is degraded.
+		return WithCode(statusCode(api.Unknown), func() error {
 			agents, err := a.agents(cmd, *file, *node, *addr)
 			if err != nil {
 				return err
@@ -89,16 +90,6 @@ is not known, because no agent answers or none has observed it yet.`),
 		}())
 	}
 	return cmd
-}
-
-// unknownUnless gives an error without an exit code that of an unknown state, because 1 means that
-// the cluster is degraded.
-func unknownUnless(err error) error {
-	var exit *Exit
-	if err == nil || errors.As(err, &exit) {
-		return err
-	}
-	return &Exit{Code: statusCode(api.Unknown), Err: err}
 }
 
 // ask asks all agents in parallel and fills in their answers.

@@ -283,7 +283,7 @@ func (p *page) recoveries(s api.Status) {
 				{text: r.Node},
 				{strings.TrimSpace(r.State + " " + r.Step), recoveryTone(r.State)},
 				{text: when(r.Started)},
-				{text: time.Duration(r.Duration).Round(time.Millisecond).String()},
+				{text: took(r.Duration)},
 				{text: r.Source},
 				{text: fmt.Sprint(r.Transactions)},
 				{text: fmt.Sprint(r.Conflicts)},

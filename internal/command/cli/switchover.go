@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"time"
@@ -42,18 +43,14 @@ the cause. The command says what may be lost, also with --dry-run.`),
 			return Usage(cmd, errors.New("--force needs --to NODE"))
 		}
 		got, err := a.switchover(cmd, f, api.SwitchoverRequest{Node: *to, Force: *force, By: *f.by, Reason: *f.reason, DryRun: *f.dry})
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case *f.out == asJSON:
-			return WriteJSON(cmd.OutOrStdout(), got)
 		}
 		text := switched(got)
 		if got.MayLose != "" {
 			text += "\nthe switchover does not wait for these transactions, which may be lost: " + got.MayLose
 		}
-		_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
-		return err
+		return Show(cmd.OutOrStdout(), *f.out, got, func(w io.Writer) { fmt.Fprintln(w, text) })
 	}
 	return cmd
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 )
@@ -10,11 +11,7 @@ func (a App) versionCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "version", Short: "Show the version of this binary", Example: "  healer version -o json", Args: NoArgs}
 	out := outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if *out == asJSON {
-			return WriteJSON(cmd.OutOrStdout(), a.Build)
-		}
-		_, err := fmt.Fprintln(cmd.OutOrStdout(), "healer "+a.Build.String())
-		return err
+		return Show(cmd.OutOrStdout(), *out, a.Build, func(w io.Writer) { fmt.Fprintln(w, "healer", a.Build.String()) })
 	}
 	return cmd
 }

@@ -21,21 +21,17 @@ const (
 	queryLimit = 2 * time.Second
 )
 
-// poller reads every node for the view, each in its own session.
-type poller struct {
-	mesh  *localpg.Mesh
-	show  func(show.Update)
-	now   func() show.Stamp
-	alive func(node string, server bool)
-	done  sync.WaitGroup
-}
-
-func (p *poller) start(ctx context.Context) {
-	for _, s := range p.mesh.Nodes() {
-		p.done.Go(func() {
+// startPolling reads the nodes for the view, each in its own session, until the end of the run, not only of this step.
+func (r *run) startPolling(ctx context.Context) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var polling sync.WaitGroup
+	r.onEnd(func() { cancel(); polling.Wait() })
+	for _, s := range r.cluster.Mesh.Nodes() {
+		polling.Go(func() {
 			for ctx.Err() == nil {
-				if err := p.watch(ctx, s); err != nil && ctx.Err() == nil {
-					p.alive(s.Name(), s.Running())
+				if err := r.pollNode(ctx, s); err != nil && ctx.Err() == nil {
+					running := s.Running()
+					r.life(s.Name(), func(l *show.Life) { l.Server = running })
 				}
 				beat.Sleep(ctx, progressEvery)
 			}
@@ -50,8 +46,8 @@ const progressSQL = `
 	left join pg_replication_origin_status o on o.external_id = 'pg_' || s.oid
 	where s.subdbid = (select oid from pg_database where datname = current_database())`
 
-// watch reads one node until an error.
-func (p *poller) watch(ctx context.Context, s *localpg.Server) error {
+// pollNode reads one node until an error.
+func (r *run) pollNode(ctx context.Context, s *localpg.Server) error {
 	dial, cancel := context.WithTimeout(ctx, queryLimit)
 	defer cancel()
 	conn, err := s.Connect(dial)
@@ -76,7 +72,7 @@ func (p *poller) watch(ctx context.Context, s *localpg.Server) error {
 				var enabled bool
 				err = rows.Scan(&sub, &enabled, &applied, &head)
 				if err == nil {
-					p.add(&u, s.Name(), sub, enabled, applied, head)
+					r.addProgress(&u, s.Name(), sub, enabled, applied, head)
 				}
 			}
 			rows.Close()
@@ -86,16 +82,16 @@ func (p *poller) watch(ctx context.Context, s *localpg.Server) error {
 		if err != nil {
 			return err
 		}
-		u.At = p.now()
-		p.alive(s.Name(), true)
-		p.show(u)
+		u.At = r.now()
+		r.life(s.Name(), func(l *show.Life) { l.Server = true })
+		r.view.Show(u)
 		beat.Sleep(ctx, progressEvery)
 	}
 	return nil
 }
 
-func (p *poller) add(u *show.Progress, node, sub string, enabled bool, applied, head string) {
-	for _, origin := range p.mesh.Names() {
+func (r *run) addProgress(u *show.Progress, node, sub string, enabled bool, applied, head string) {
+	for _, origin := range r.cluster.Mesh.Names() {
 		if localpg.SubscriptionName(node, origin) != sub {
 			continue
 		}
@@ -124,8 +120,7 @@ func poll(ctx context.Context, cond func(context.Context) error) error {
 		if err == nil || ctx.Err() != nil || errors.As(err, &end) {
 			return err
 		}
-		beat.Sleep(ctx, 50*time.Millisecond)
-		if ctx.Err() != nil {
+		if !beat.Sleep(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}

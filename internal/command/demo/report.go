@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"healer/events"
 )
@@ -122,5 +121,3 @@ func counts(by map[string]int64) string {
 }
 
 func seconds(ms int64) string { return fmt.Sprintf("%.2f s", float64(ms)/1000) }
-
-func milliseconds(d time.Duration) int64 { return d.Milliseconds() }

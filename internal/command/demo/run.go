@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -58,13 +59,15 @@ func Run(ctx context.Context, o Options, io IO) (Report, error) {
 	caller := ctx
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stopSignals := onSignal(func() { cancel(ErrInterrupted) })
+	interrupt := func() { cancel(ErrInterrupted) }
+	signalled, stopSignals := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stopSignals()
+	context.AfterFunc(signalled, interrupt)
 
 	r := &run{
 		opts: o, begin: time.Now(), report: newReport(o), watch: newWatcher(), lives: map[string]show.Life{},
 	}
-	r.view = r.presenter(io, func() { cancel(ErrInterrupted) })
+	r.view = r.presenter(io, interrupt)
 	defer r.end()
 	err := r.story(ctx)
 	if err != nil && (caller.Err() != nil || errors.Is(context.Cause(ctx), ErrInterrupted)) {
@@ -72,29 +75,6 @@ func Run(ctx context.Context, o Options, io IO) (Report, error) {
 	}
 	r.conclude(err)
 	return r.report, errors.Join(err, r.finish(ctx, io, err))
-}
-
-// onSignal calls f at each signal to end, until stop is called.
-func onSignal(f func()) (stop func()) {
-	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
-	quit := make(chan struct{})
-	var done sync.WaitGroup
-	done.Go(func() {
-		for {
-			select {
-			case <-signals:
-				f()
-			case <-quit:
-				return
-			}
-		}
-	})
-	return func() {
-		signal.Stop(signals)
-		close(quit)
-		done.Wait()
-	}
 }
 
 // presenter chooses the output: standard output is reserved for JSON if that is wanted.
@@ -122,7 +102,7 @@ func (r *run) title() string {
 // conclude completes the report and shows it.
 func (r *run) conclude(err error) {
 	r.report.Events = r.watch.count()
-	r.report.TookMS = milliseconds(time.Since(r.begin))
+	r.report.TookMS = time.Since(r.begin).Milliseconds()
 	if r.work != nil {
 		for _, s := range r.work.Stats() {
 			r.report.Written[s.Node] = s.Transactions
@@ -176,10 +156,8 @@ func (r *run) onEnd(f func()) { r.cleanup = append(r.cleanup, f) }
 
 // end calls them in reverse order, also after a panic.
 func (r *run) end() {
-	for len(r.cleanup) > 0 {
-		last := r.cleanup[len(r.cleanup)-1]
-		r.cleanup = r.cleanup[:len(r.cleanup)-1]
-		last()
+	for _, stop := range slices.Backward(r.cleanup) {
+		stop()
 	}
 	_ = r.view.Close()
 }

@@ -86,7 +86,7 @@ func (r *run) awaitFailed(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	r.report.DetectedAfterMS = milliseconds(s.at.Sub(r.killed))
+	r.report.DetectedAfterMS = s.at.Sub(r.killed).Milliseconds()
 	return fmt.Sprintf("detected %s after the kill", seconds(r.report.DetectedAfterMS)), nil
 }
 
@@ -99,7 +99,7 @@ func (r *run) awaitVerified(ctx context.Context) (string, error) {
 	if err := json.Unmarshal(s.event.Data, &v); err != nil {
 		return "", fmt.Errorf("data of %s: %w", s.event.Kind(), err)
 	}
-	r.report.VerifiedAfterMS = milliseconds(s.at.Sub(r.killed))
+	r.report.VerifiedAfterMS = s.at.Sub(r.killed).Milliseconds()
 	r.report.Source, r.report.TransactionsRecovered = v.Source, v.TransactionsRecovered
 	r.report.RowsRepaired, r.report.RowsTouched = v.RowsRepaired, v.RowsCompared
 	r.report.PhasesMS = v.PhasesMS
@@ -121,7 +121,7 @@ func (r *run) measureWrites() {
 		r.report.WritesDuringRecovery[s.Node] = s.Transactions - r.atKill[i].Transactions
 		longest = max(longest, s.Pause)
 	}
-	r.report.LongestPauseMS = milliseconds(longest)
+	r.report.LongestPauseMS = longest.Milliseconds()
 }
 
 func (r *run) restart(ctx context.Context) (string, error) {
@@ -146,7 +146,7 @@ func (r *run) awaitRejoined(ctx context.Context) (string, error) {
 		return "", err
 	}
 	r.report.Rejoined = true
-	r.report.RejoinedAfterMS = milliseconds(s.at.Sub(r.killed))
+	r.report.RejoinedAfterMS = s.at.Sub(r.killed).Milliseconds()
 	return fmt.Sprintf("%s rejoined after %s", r.opts.Kill, seconds(r.report.RejoinedAfterMS)), nil
 }
 

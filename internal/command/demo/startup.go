@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"healer/events"
@@ -42,17 +43,6 @@ func (r *run) startServers(ctx context.Context) (string, error) {
 	r.onEnd(func() { _ = r.cluster.Close() })
 	r.startPolling(ctx)
 	return fmt.Sprintf("PostgreSQL %s on %d nodes", inst.Version, r.opts.Nodes), nil
-}
-
-// startPolling reads the nodes for the view until the end of the run, not only of this step.
-func (r *run) startPolling(ctx context.Context) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	p := &poller{
-		mesh: r.cluster.Mesh, show: r.view.Show, now: r.now,
-		alive: func(node string, server bool) { r.life(node, func(l *show.Life) { l.Server = server }) },
-	}
-	p.start(ctx)
-	r.onEnd(func() { cancel(); p.done.Wait() })
 }
 
 // agentOptions gives the agents a token, so that users can try commands that need one.
@@ -157,10 +147,9 @@ func (r *run) startWorkload(ctx context.Context) (string, error) {
 
 // showRates updates the rates in the view until life ends.
 func (r *run) showRates(life context.Context) {
-	done := make(chan struct{})
-	r.onEnd(func() { <-done })
-	go func() {
-		defer close(done)
+	var showing sync.WaitGroup
+	r.onEnd(showing.Wait)
+	showing.Go(func() {
 		before, at := r.work.Stats(), time.Now()
 		for life.Err() == nil {
 			beat.Sleep(life, ratesEvery)
@@ -168,12 +157,12 @@ func (r *run) showRates(life context.Context) {
 			u := show.Rates{At: r.now()}
 			for i, s := range stats {
 				u.Nodes = append(u.Nodes, show.Rate{
-					Node: s.Node, Total: s.Transactions, Pause: s.Pause,
+					Node: s.Node, Total: s.Transactions,
 					PerSecond: float64(s.Transactions-before[i].Transactions) / now.Sub(at).Seconds(),
 				})
 			}
 			before, at = stats, now
 			r.view.Show(u)
 		}
-	}()
+	})
 }

@@ -65,26 +65,20 @@ func (o options) run(cmd *cobra.Command) error {
 	if err == nil && !o.dryRun {
 		err = w.carryOut(cmd.Context(), s)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case o.output == "json":
-		return cli.WriteJSON(cmd.OutOrStdout(), w)
 	}
-	return w.write(cmd.OutOrStdout())
+	return cli.Show(cmd.OutOrStdout(), o.output, w, w.write)
 }
 
-func (w *work) write(out io.Writer) error {
-	var b strings.Builder
+func (w *work) write(out io.Writer) {
 	for _, sql := range w.Statements {
-		fmt.Fprintf(&b, "%s;\n", sql)
+		fmt.Fprintf(out, "%s;\n", sql)
 	}
 	for _, note := range w.Notes {
-		fmt.Fprintf(&b, "note: %s\n", note)
+		fmt.Fprintf(out, "note: %s\n", note)
 	}
 	if w.Done {
-		b.WriteString("the server is detached, and new sessions can write\n")
+		fmt.Fprintln(out, "the server is detached, and new sessions can write")
 	}
-	_, err := io.WriteString(out, b.String())
-	return err
 }

@@ -63,6 +63,7 @@ type walk struct {
 
 // find walks the mesh from the server at the given connection string.
 func (w *walk) find(ctx context.Context) (mesh, error) {
+	w.failed = map[string]error{}
 	start, err := w.visit(ctx, w.given.ToPrimary())
 	if err != nil {
 		return mesh{}, prefixed("the server of --dsn", err)
@@ -102,9 +103,6 @@ func (w *walk) visitOnce(ctx context.Context, dsn conninfo.Params) (*node, error
 	}
 	n, err := w.visit(ctx, dsn)
 	if err != nil {
-		if w.failed == nil {
-			w.failed = map[string]error{}
-		}
 		w.failed[at] = err
 	}
 	return n, err

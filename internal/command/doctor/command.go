@@ -19,9 +19,6 @@ import (
 	"healer/internal/health/survey"
 )
 
-// agentsWithin is the time limit for the agents' answers; none has to run.
-const agentsWithin = 2 * time.Second
-
 // report is the JSON result.
 type report struct {
 	Cluster  string           `json:"cluster"`
@@ -80,7 +77,7 @@ Exits 0 when nothing blocks a recovery, 1 when something does or a server cannot
 		}
 		defer r.Close()
 		rep := reportOf(c.Cluster, read(cmd.Context(), c, r))
-		if err := rep.write(cmd.OutOrStdout(), output); err != nil {
+		if err := cli.Show(cmd.OutOrStdout(), output, rep, rep.write); err != nil {
 			return err
 		}
 		if rep.Blocking > 0 {
@@ -94,7 +91,7 @@ Exits 0 when nothing blocks a recovery, 1 when something does or a server cannot
 // read asks the servers and the agents.
 func read(ctx context.Context, c *config.Config, r *reach.Cluster) health.Facts {
 	f := survey.Survey{Config: c, Engine: r.Engine, Servers: r.Servers}.Read(ctx, r.Observe(ctx, nil))
-	ctx, cancel := context.WithTimeout(ctx, agentsWithin)
+	ctx, cancel := context.WithTimeout(ctx, reach.AnswerWithin)
 	defer cancel()
 	f.Agents, f.Refused = reach.Ask(ctx, c)
 	return f
@@ -135,42 +132,33 @@ func reportOf(cluster string, f health.Facts) report {
 	return rep
 }
 
-func (r report) write(w io.Writer, output string) error {
-	if output == "json" {
-		return cli.WriteJSON(w, r)
-	}
-	_, err := io.WriteString(w, r.text())
-	return err
-}
-
-// text is the report as text: each remedy is on its own lines, to be copied.
-func (r report) text() string {
-	var b strings.Builder
+// write shows the report as text: each remedy is on its own lines, to be copied.
+func (r report) write(w io.Writer) {
 	for _, n := range r.Nodes {
 		said := 0
-		fmt.Fprintf(&b, "%s  %s\n", n.Name, n.what())
+		fmt.Fprintf(w, "%s  %s\n", n.Name, n.what())
 		for _, p := range r.Problems {
 			if p.Node == n.Name {
-				writeFinding(&b, p)
+				writeFinding(w, p)
 				said++
 			}
 		}
 		if said == 0 {
-			b.WriteString("  no problems\n")
+			fmt.Fprintln(w, "  no problems")
 		}
 	}
 	heading := "cluster " + r.Cluster + "\n"
 	for _, p := range r.Problems {
 		if p.Node == "" {
-			b.WriteString(heading)
-			writeFinding(&b, p)
+			fmt.Fprint(w, heading)
+			writeFinding(w, p)
 			heading = ""
 		}
 	}
 	heading = "\nround trips\n"
 	for _, n := range r.Nodes {
 		if trips := n.distances(); trips != "" {
-			fmt.Fprintf(&b, "%s  to %s: %s\n", heading, n.Name, trips)
+			fmt.Fprintf(w, "%s  to %s: %s\n", heading, n.Name, trips)
 			heading = ""
 		}
 	}
@@ -178,8 +166,7 @@ func (r report) text() string {
 	if r.Warnings == 1 {
 		plural = ""
 	}
-	fmt.Fprintf(&b, "\n%s: %d blocking, %d warning%s\n", r.Cluster, r.Blocking, r.Warnings, plural)
-	return b.String()
+	fmt.Fprintf(w, "\n%s: %d blocking, %d warning%s\n", r.Cluster, r.Blocking, r.Warnings, plural)
 }
 
 func (n node) what() string {
@@ -201,9 +188,9 @@ func (n node) distances() string {
 	return strings.Join(from, ", ")
 }
 
-func writeFinding(b *strings.Builder, p health.Finding) {
-	fmt.Fprintf(b, "  %-8s  %s: %s\n", p.Severity, p.Code, p.Detail)
+func writeFinding(w io.Writer, p health.Finding) {
+	fmt.Fprintf(w, "  %-8s  %s: %s\n", p.Severity, p.Code, p.Detail)
 	for line := range strings.SplitSeq(p.Remedy, "\n") {
-		fmt.Fprintf(b, "            %s\n", line)
+		fmt.Fprintf(w, "            %s\n", line)
 	}
 }

@@ -21,7 +21,9 @@ func TestText(t *testing.T) {
 	}
 	far := api.RoundTrip{Agent: "n2", Node: "n1", Time: api.Duration(80 * time.Millisecond), Variation: api.Duration(3 * time.Millisecond)}
 	r.Agents = map[string]api.Status{"n1": {RoundTrips: []api.RoundTrip{far}}, "n2": {RoundTrips: []api.RoundTrip{far}}}
-	got := reportOf("app", r).text()
+	var text strings.Builder
+	reportOf("app", r).write(&text)
+	got := text.String()
 	for _, want := range []string{
 		"n1  PostgreSQL 18.4\n  no problems\n",
 		"n2  not reachable\n  blocking  unreachable: the server cannot be queried: refused\n            start the server",

@@ -34,7 +34,7 @@ If the command is killed, run it again. Afterwards copy the configuration file t
 host, start the new agent and reload the others. Only then let applications write to the
 new node.`),
 		Example: "  healer node add n4 --dsn host=10.0.0.4 --dry-run\n  healer node add n4 --dsn host=10.0.0.4 --yes",
-		Args:    oneNode,
+		Args:    oneNode(),
 	}
 	c, o := commonFlags(cmd, check), fillFlags(cmd)
 	dsn := cmd.Flags().String("dsn", "", "the connection string, `DSN`, of a server that the file does not have yet")
@@ -57,7 +57,7 @@ new node.`),
 		if err != nil {
 			return err
 		}
-		return c.write(cmd.OutOrStdout(), result, result.write)
+		return c.show(cmd, result)
 	}
 	return cmd
 }
@@ -101,27 +101,24 @@ type added struct {
 	secured bool
 }
 
-func (a *added) write(w io.Writer) error {
-	var b strings.Builder
+func (a *added) write(w io.Writer) {
 	switch {
 	case a.Already:
-		fmt.Fprintf(&b, "%s is a node of the mesh already\n", a.Node)
+		fmt.Fprintf(w, "%s is a node of the mesh already\n", a.Node)
 	case a.Verified:
-		fmt.Fprintf(&b, "%s was added: its tables equal those of %s (rows copied: %d), and it replicates with all other nodes\n", a.Node, a.Source, a.RowsCopied)
+		fmt.Fprintf(w, "%s was added: its tables equal those of %s (rows copied: %d), and it replicates with all other nodes\n", a.Node, a.Source, a.RowsCopied)
 	default:
-		fmt.Fprintf(&b, "%s gets the schema and the rows of %s (tables: %d), and is linked by this SQL:\n", a.Node, a.Source, a.Tables)
+		fmt.Fprintf(w, "%s gets the schema and the rows of %s (tables: %d), and is linked by this SQL:\n", a.Node, a.Source, a.Tables)
 		for _, s := range a.SQL {
-			fmt.Fprintf(&b, "  on %s: %s;\n", s.Node, s.SQL)
+			fmt.Fprintf(w, "  on %s: %s;\n", s.Node, s.SQL)
 		}
 	}
 	if a.Entry != "" {
-		fmt.Fprintf(&b, "its line in the cluster's file:\n  %s\n", a.Entry)
+		fmt.Fprintf(w, "its line in the cluster's file:\n  %s\n", a.Entry)
 	}
-	a.remarks(&b)
+	writeRemarks(w, a.Sequences, a.Notes)
 	if a.Verified {
 		copying := map[bool]string{false: "copy the file to every host", true: "run `healer secure`, copy each directory to its host"}[a.secured]
-		fmt.Fprintf(&b, "next: %s, start the agent of %s and reload the others; then let applications use it\n", copying, a.Node)
+		fmt.Fprintf(w, "next: %s, start the agent of %s and reload the others; then let applications use it\n", copying, a.Node)
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
 }

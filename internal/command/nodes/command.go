@@ -40,21 +40,14 @@ func (c *common) open(cmd *cobra.Command) (*observed, error) {
 	return open(cmd.Context(), cfg)
 }
 
-// write writes a result as JSON, or with the given function.
-func (c *common) write(w io.Writer, v any, table func(io.Writer) error) error {
-	if c.output != "json" {
-		return table(w)
-	}
-	return cli.WriteJSON(w, v)
+// result is what a command shows, as JSON or as text.
+type result interface{ write(w io.Writer) }
+
+func (c *common) show(cmd *cobra.Command, r result) error {
+	return cli.Show(cmd.OutOrStdout(), c.output, r, r.write)
 }
 
-// oneNode checks that there is one argument.
-func oneNode(cmd *cobra.Command, args []string) error {
-	if len(args) != 1 {
-		return cli.Usage(cmd, fmt.Errorf("`%s` needs the NAME of one node", cmd.CommandPath()))
-	}
-	return nil
-}
+func oneNode() cobra.PositionalArgs { return cli.OneArg("the NAME of one node") }
 
 func listCommand(check config.DSNCheck) *cobra.Command {
 	cmd := &cobra.Command{
@@ -69,8 +62,7 @@ func listCommand(check config.DSNCheck) *cobra.Command {
 			return err
 		}
 		defer m.Close()
-		l := m.list()
-		return c.write(cmd.OutOrStdout(), l, l.write)
+		return c.show(cmd, m.list())
 	}
 	return cmd
 }
@@ -90,7 +82,7 @@ lost node has are lost in any case. The command shows the size of both.
 
 Afterwards remove the node from the configuration file and reload the agents.`),
 		Example: "  healer node drop n1 --config healer.yaml --dry-run\n  healer node drop n1 --config healer.yaml --yes",
-		Args:    oneNode,
+		Args:    oneNode(),
 	}
 	c := commonFlags(cmd, check)
 	o := dropOptions{}
@@ -122,7 +114,7 @@ func (c *common) drop(cmd *cobra.Command, o dropOptions, yes bool) error {
 		Removed: p.Removes, Left: p.Idle, Lines: linesOf(*c.file, o.node), quorum: m.Config.Commit == config.CommitQuorum,
 	}
 	if o.dryRun || p.Empty() {
-		return c.write(cmd.OutOrStdout(), d, d.write)
+		return c.show(cmd, d)
 	}
 	if !yes {
 		if err := cli.Confirm(cmd, o.node, "This cannot be undone.", d.write); err != nil {
@@ -133,7 +125,7 @@ func (c *common) drop(cmd *cobra.Command, o dropOptions, yes bool) error {
 	if err != nil {
 		return err
 	}
-	return c.write(cmd.OutOrStdout(), d, d.write)
+	return c.show(cmd, d)
 }
 
 // linesOf returns the lines of the file that describe a node.
@@ -154,35 +146,32 @@ func linesOf(file, node string) string {
 }
 
 // write shows what was removed, and what is left to do.
-func (d *dropped) write(w io.Writer) error {
-	var b strings.Builder
+func (d *dropped) write(w io.Writer) {
 	verb := "removed"
 	if d.DryRun || d.Event == "" {
 		verb = "to be removed"
 	}
 	if !d.Verified {
-		fmt.Fprintf(&b, "its recovery is not verified: %s%s\n", d.Why, spelled(d.Lost))
+		fmt.Fprintf(w, "its recovery is not verified: %s%s\n", d.Why, spelled(d.Lost))
 	}
 	if len(d.Removed) > 0 {
-		fmt.Fprintf(&b, "%s\n", d.goes())
+		fmt.Fprintf(w, "%s\n", d.goes())
 	}
 	if len(d.Removed) == 0 {
-		fmt.Fprintf(&b, "nothing of %s is left on any survivor\n", d.Node)
+		fmt.Fprintf(w, "nothing of %s is left on any survivor\n", d.Node)
 	}
 	for _, r := range d.Removed {
-		fmt.Fprintf(&b, "%s  %s: %s %s\n", verb, r.Node, r.Kind, r.Name)
+		fmt.Fprintf(w, "%s  %s: %s %s\n", verb, r.Node, r.Kind, r.Name)
 	}
 	for _, r := range d.Left {
-		fmt.Fprintf(&b, "left     %s: slot %s, which is unused; if it belonged to %s, remove it with --slot %s/%s\n", r.Node, r.Name, d.Node, r.Node, r.Name)
+		fmt.Fprintf(w, "left     %s: slot %s, which is unused; if it belonged to %s, remove it with --slot %s/%s\n", r.Node, r.Name, d.Node, r.Node, r.Name)
 	}
 	if d.Event != "" {
-		fmt.Fprintf(&b, "event node.dropped: %s\n", d.Event)
+		fmt.Fprintf(w, "event node.dropped: %s\n", d.Event)
 	}
 	if d.quorum {
-		fmt.Fprintf(&b, "if you ever use the server of %s on its own, its commits will hang until you run this on it: %s\n", d.Node,
+		fmt.Fprintf(w, "if you ever use the server of %s on its own, its commits will hang until you run this on it: %s\n", d.Node,
 			"ALTER SYSTEM RESET synchronous_standby_names; SELECT pg_reload_conf()")
 	}
-	fmt.Fprintf(&b, "then remove %s (node %s) from the file and reload the agents\n", d.Lines, d.Node)
-	_, err := io.WriteString(w, b.String())
-	return err
+	fmt.Fprintf(w, "then remove %s (node %s) from the file and reload the agents\n", d.Lines, d.Node)
 }

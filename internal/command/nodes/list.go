@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -69,20 +70,14 @@ func (m *observed) list() listing {
 
 // life is the state on which the agents agree, or else all their answers.
 func (l listed) life() string {
-	var words []string
-	for _, w := range l.Lives {
-		if !slices.Contains(words, w) {
-			words = append(words, w)
-		}
-	}
-	slices.Sort(words)
+	words := slices.Compact(slices.Sorted(maps.Values(l.Lives)))
 	if len(words) == 0 {
 		return "no agent answers"
 	}
 	return strings.Join(words, "/")
 }
 
-func (l listing) write(w io.Writer) error {
+func (l listing) write(w io.Writer) {
 	var t cli.Table
 	t.Row("NODE", "LIFE", "SERVER", "SYSTEM ID", "TIMELINE", "FENCED OFF ON", "BARRED")
 	for _, n := range l.Nodes {
@@ -92,8 +87,7 @@ func (l listing) write(w io.Writer) error {
 		}
 		t.Row(n.Name, n.life(), server, id, timeline, dash(strings.Join(n.FencedOff, ",")), dash(n.Barred))
 	}
-	_, err := io.WriteString(w, t.String())
-	return err
+	fmt.Fprint(w, &t)
 }
 
 func dash(s string) string {

@@ -17,9 +17,6 @@ import (
 	"healer/topology"
 )
 
-// agentAnswers is the time limit for the agents' answers.
-const agentAnswers = 2 * time.Second
-
 // observed is the cluster as the command has read it.
 type observed struct {
 	*reach.Cluster
@@ -37,7 +34,7 @@ func open(ctx context.Context, c *config.Config) (*observed, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &observed{agents: askAgents(ctx, c)}
+	m := &observed{agents: reach.Answering(ctx, c)}
 	known := reach.Known{Feeds: m.feeds(), Providers: map[string]string{}}
 	for _, s := range m.agents {
 		maps.Copy(known.Providers, s.Providers)
@@ -52,13 +49,6 @@ func open(ctx context.Context, c *config.Config) (*observed, error) {
 		return nil, ctx.Err()
 	}
 	return m, nil
-}
-
-// askAgents returns the status of each agent that answers in time.
-func askAgents(ctx context.Context, c *config.Config) map[string]api.Status {
-	limited, cancel := context.WithTimeout(ctx, agentAnswers)
-	defer cancel()
-	return reach.Agents(limited, c)
 }
 
 // feeds is which node reads from which slot, according to the agents: a node that is down cannot

@@ -43,7 +43,7 @@ It always refuses a different server, and a node with a gap that is being replay
 
 Exits 0 when done or not needed, 1 when refused or failed, 64 on wrong usage.`),
 		Example: "  healer node readmit n3 --config healer.yaml --dry-run\n  healer node readmit n3 --config healer.yaml --yes",
-		Args:    oneNode,
+		Args:    oneNode(),
 	}
 	c := commonFlags(cmd, check)
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
@@ -93,7 +93,7 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 	r := &readmitted{Recognition: member.Unexamined(m.seen, node), DryRun: o.dryRun, agents: len(m.agents) > 0}
 	if takenBack && !o.force {
 		r.Readmitted, r.Joined = true, true
-		return c.write(cmd.OutOrStdout(), r, r.write)
+		return c.show(cmd, r)
 	}
 	t := m.trigger(planner.Readmit, node, planner.Request{Force: o.force})
 	p, refusal, err := m.planReadmit(ctx, &t)
@@ -112,7 +112,7 @@ func (c *common) readmit(cmd *cobra.Command, node string, o readmitOptions) erro
 	if err != nil {
 		return err
 	}
-	return c.write(cmd.OutOrStdout(), r, r.write)
+	return c.show(cmd, r)
 }
 
 // confirmIdentity lets the operator say that the node is the server that was lost, if no fence names one.
@@ -148,7 +148,7 @@ func (m *observed) reunite(cmd *cobra.Command, job workflow.Job, r *readmitted, 
 	report, event, err := m.carryOut(ctx, job, cmd.ErrOrStderr())
 	r.Reunited = reunitedOf(job.Plan, report)
 	if err != nil {
-		fmt.Fprint(cmd.ErrOrStderr(), r.Reunited.findings(r.Node))
+		r.Reunited.findings(cmd.ErrOrStderr(), r.Node)
 		return err
 	}
 	r.Readmitted, r.Reunited.back = true, true

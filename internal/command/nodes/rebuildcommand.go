@@ -28,7 +28,7 @@ if all rows had been copied.
 Sequences that are owned by columns of the copied tables are advanced past the values in
 those tables, each within the node's own series of numbers. Other sequences are only listed.`),
 		Example: "  healer node rebuild n1 --config healer.yaml --dry-run\n  healer node rebuild n1 --config healer.yaml --schema-prepared --yes",
-		Args:    oneNode,
+		Args:    oneNode(),
 	}
 	c, o, f := commonFlags(cmd, check), fillFlags(cmd), cmd.Flags()
 	f.BoolVar(&o.fill.Wipe, "wipe", false, "empty the node's tables first: rows that it alone has are lost")
@@ -76,7 +76,7 @@ func (c *common) rebuild(cmd *cobra.Command, o *fillOptions) error {
 	}
 	if takenBack && !o.asked.Force && !o.fill.Wipe {
 		r := &rebuilt{Node: o.node, Steps: []string{}, Joined: true}
-		return c.write(cmd.OutOrStdout(), r, r.write)
+		return c.show(cmd, r)
 	}
 	job, found, err := m.planFill(cmd, planner.Rebuild, o)
 	if err != nil {
@@ -84,7 +84,7 @@ func (c *common) rebuild(cmd *cobra.Command, o *fillOptions) error {
 	}
 	r := rebuiltOf(job, found)
 	if o.dryRun {
-		return c.write(cmd.OutOrStdout(), r, r.write)
+		return c.show(cmd, r)
 	}
 	if !o.yes {
 		if err := m.confirm(cmd, o.node, "This cannot be undone.", r.write); err != nil {
@@ -95,5 +95,5 @@ func (c *common) rebuild(cmd *cobra.Command, o *fillOptions) error {
 	if err != nil {
 		return err
 	}
-	return c.write(cmd.OutOrStdout(), r, r.write)
+	return c.show(cmd, r)
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"healer/internal/data/sequences"
 	"healer/internal/workflow"
@@ -67,29 +66,27 @@ func rebuildOutline(p planner.Plan, count int, wipe bool) (lines []string) {
 }
 
 // write shows what was done, or would be.
-func (r *rebuilt) write(w io.Writer) error {
+func (r *rebuilt) write(w io.Writer) {
 	if r.Joined {
-		return writeJoined(w, r.Node)
+		writeJoined(w, r.Node)
+		return
 	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s is filled from %s: %d tables\n", r.Node, r.Source, r.Tables)
+	fmt.Fprintf(w, "%s is filled from %s: %d tables\n", r.Node, r.Source, r.Tables)
 	for _, s := range r.Steps {
-		fmt.Fprintf(&b, "  %s\n", s)
+		fmt.Fprintf(w, "  %s\n", s)
 	}
-	r.remarks(&b)
+	writeRemarks(w, r.Sequences, r.Notes)
 	if r.Verified {
-		fmt.Fprintf(&b, "%d rows copied; %d rows compared, all equal; replication to the source was paused for %d ms; event node.rejoined: %s\n",
+		fmt.Fprintf(w, "%d rows copied; %d rows compared, all equal; replication to the source was paused for %d ms; event node.rejoined: %s\n",
 			r.RowsCopied, r.RowsCompared, r.PauseMS, r.Event)
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
 }
 
-func (r *rebuilt) remarks(b *strings.Builder) {
-	for _, s := range r.Sequences {
-		fmt.Fprintf(b, "the next value of sequence %s is %d\n", s.Sequence, s.Next)
+func writeRemarks(w io.Writer, set []sequences.Set, notes []string) {
+	for _, s := range set {
+		fmt.Fprintf(w, "the next value of sequence %s is %d\n", s.Sequence, s.Next)
 	}
-	for _, n := range r.Notes {
-		fmt.Fprintf(b, "note: %s\n", n)
+	for _, n := range notes {
+		fmt.Fprintf(w, "note: %s\n", n)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"healer/api"
 	"healer/config"
 	"healer/internal/command/cli"
+	"healer/internal/command/reach"
 	"healer/internal/workflow"
 	"healer/internal/workflow/member"
 	"healer/planner"
@@ -45,7 +46,7 @@ nodes stay closed until you run it again.
 
 --dry-run reads all tables on two nodes, and lists those that would change.`),
 		Example: "  healer node restore n1 --dry-run\n  healer node restore n1 --save-in /var/backups",
-		Args:    oneNode,
+		Args:    oneNode(),
 	}
 	c, o, f := commonFlags(cmd, check), restoreOptions{fillOptions: copyFlags(cmd)}, cmd.Flags()
 	f.StringVar(&o.saveIn, "save-in", ".", "save the rows that are replaced in this `DIR`")
@@ -65,7 +66,7 @@ nodes stay closed until you run it again.
 		if err != nil {
 			return err
 		}
-		return c.write(cmd.OutOrStdout(), result, result.write)
+		return c.show(cmd, result)
 	}
 	return cmd
 }
@@ -117,7 +118,7 @@ func (m *observed) restore(cmd *cobra.Command, o restoreOptions) (*restored, err
 
 // agentsIdle reports whether every agent that answers keeps clients away from its node, and runs no plan.
 func (m *observed) agentsIdle(ctx context.Context) bool {
-	for _, s := range askAgents(ctx, m.Config) {
+	for _, s := range reach.Answering(ctx, m.Config) {
 		if s.Primary != nil && s.Primary.NotWritable == "" || s.Current != nil && s.Current.State == api.RecoveryRunning {
 			return false
 		}
@@ -138,44 +139,41 @@ type restored struct {
 	oneWriter bool
 }
 
-func (r *restored) write(w io.Writer) error {
-	var b strings.Builder
+func (r *restored) write(w io.Writer) {
 	if r.Done {
-		r.outcome(&b)
+		r.outcome(w)
 	} else {
-		r.preview(&b)
+		r.preview(w)
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
 }
 
-func (r *restored) preview(b *strings.Builder) {
-	fmt.Fprintf(b, "%s get the schema and the rows of %s, and no node takes writes meanwhile\n", strings.Join(r.Refilled, ", "), r.Node)
+func (r *restored) preview(w io.Writer) {
+	fmt.Fprintf(w, "%s get the schema and the rows of %s, and no node takes writes meanwhile\n", strings.Join(r.Refilled, ", "), r.Node)
 	if r.Resumed {
-		b.WriteString("an unfinished earlier run may have replaced rows already, so the current data is not saved again\n")
+		fmt.Fprintln(w, "an unfinished earlier run may have replaced rows already, so the current data is not saved again")
 		return
 	}
 	since := "the backup"
 	if !r.LastCommit.IsZero() {
 		since = r.LastCommit.UTC().Format(time.DateTime+".000000") + " UTC"
 	}
-	fmt.Fprintf(b, "all that was committed after %s is undone; tables whose rows change: %d\n", since, len(r.Tables))
+	fmt.Fprintf(w, "all that was committed after %s is undone; tables whose rows change: %d\n", since, len(r.Tables))
 	if len(r.Tables) > 0 {
 		var t cli.Table
 		t.Row("TABLE", "ROWS ON "+r.ComparedWith, "ROWS AFTERWARDS")
 		for _, l := range r.Tables {
 			t.Row(l.Table, rowCount(l.Now), rowCount(l.Restored))
 		}
-		b.WriteString(t.String())
+		fmt.Fprint(w, t.String())
 	}
 	if len(r.Extensions) > 0 {
-		fmt.Fprintf(b, "these extensions are dropped: %s\n", strings.Join(r.Extensions, ", "))
+		fmt.Fprintf(w, "these extensions are dropped: %s\n", strings.Join(r.Extensions, ", "))
 	}
 	if r.saveIn == "" {
-		b.WriteString("nothing is saved (--no-save)\n")
+		fmt.Fprintln(w, "nothing is saved (--no-save)")
 		return
 	}
-	fmt.Fprintf(b, "%s is first saved with pg_dump, in the directory %s\n", r.ComparedWith, r.saveIn)
+	fmt.Fprintf(w, "%s is first saved with pg_dump, in the directory %s\n", r.ComparedWith, r.saveIn)
 }
 
 func rowCount(rows *int64) string {
@@ -185,18 +183,18 @@ func rowCount(rows *int64) string {
 	return fmt.Sprint(*rows)
 }
 
-func (r *restored) outcome(b *strings.Builder) {
-	fmt.Fprintf(b, "the cluster is restored: %s equal %s (rows copied: %d)\n", strings.Join(r.Refilled, ", "), r.Node, r.RowsCopied)
+func (r *restored) outcome(w io.Writer) {
+	fmt.Fprintf(w, "the cluster is restored: %s equal %s (rows copied: %d)\n", strings.Join(r.Refilled, ", "), r.Node, r.RowsCopied)
 	for _, s := range r.Saved {
-		fmt.Fprintf(b, "the previous data of %s is saved in %s; read it with pg_restore\n", s.Node, s.File)
+		fmt.Fprintf(w, "the previous data of %s is saved in %s; read it with pg_restore\n", s.Node, s.File)
 	}
 	if r.Resumed {
-		b.WriteString("the previous data is in the files that the earlier run saved: healer-*.dump\n")
+		fmt.Fprintln(w, "the previous data is in the files that the earlier run saved: healer-*.dump")
 	}
 	for _, n := range r.Notes {
-		fmt.Fprintf(b, "note: %s\n", n)
+		fmt.Fprintf(w, "note: %s\n", n)
 	}
 	if r.oneWriter {
-		b.WriteString("clients can write once the agents have elected a primary: healer status\n")
+		fmt.Fprintln(w, "clients can write once the agents have elected a primary: healer status")
 	}
 }

@@ -42,34 +42,24 @@ func reunitedOf(p planner.Plan, r member.Report) *reunited {
 }
 
 // write shows what was done, or would be.
-func (d *reunited) write(w io.Writer, node string) error {
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s\n", d.Why)
+func (d *reunited) write(w io.Writer, node string) {
+	fmt.Fprintf(w, "%s\n", d.Why)
 	if !d.back {
 		for _, s := range d.Steps {
-			fmt.Fprintf(&b, "  %s\n", s)
+			fmt.Fprintf(w, "  %s\n", s)
 		}
 	}
-	b.WriteString(d.findings(node))
+	d.findings(w, node)
 	if d.back {
-		fmt.Fprintf(&b, "%s; %s is back; event node.rejoined: %s\n", d.Verdict(), node, d.Event)
+		fmt.Fprintf(w, "%s; %s is back; event node.rejoined: %s\n", d.Verdict(), node, d.Event)
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
 }
 
-// findings is what was found and changed, also by a run that has stopped.
-func (d *reunited) findings(node string) string {
-	var b strings.Builder
-	b.WriteString(d.Text(node))
+// findings shows what was found and changed, also by a run that has stopped.
+func (d *reunited) findings(w io.Writer, node string) {
+	fmt.Fprint(w, d.Text(node))
 	if d.Saved != nil {
-		fmt.Fprintln(&b, d.Saved.Note())
+		fmt.Fprintln(w, d.Saved.Note())
 	}
-	for _, s := range d.Sequences {
-		fmt.Fprintf(&b, "the next value of sequence %s is %d\n", s.Sequence, s.Next)
-	}
-	for _, n := range d.Notes {
-		fmt.Fprintf(&b, "note: %s\n", n)
-	}
-	return b.String()
+	writeRemarks(w, d.Sequences, d.Notes)
 }

@@ -57,7 +57,7 @@ func (m *observed) carryOut(ctx context.Context, job workflow.Job, say io.Writer
 func (m *observed) untilCancelled(ctx context.Context, p planner.Plan) (context.Context, func()) {
 	asking, stopAsking := context.WithCancel(ctx)
 	running, end := executor.UntilLost(ctx, cancelPoll, func() error {
-		for _, s := range askAgents(asking, m.Config) {
+		for _, s := range reach.Answering(asking, m.Config) {
 			for _, e := range s.Control {
 				if e.Kind == control.Cancellation && control.PlanOf(e.Subject).ID == p.ID {
 					return executor.ErrCancelled

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/internal/command/cli"
+	"healer/internal/command/reach"
 	"healer/internal/workflow/member"
 	"healer/planner"
 	"healer/topology"
@@ -33,7 +34,7 @@ func (m *observed) awaitTurn(cmd *cobra.Command, node string, limit time.Duratio
 		}
 		fmt.Fprintf(say, "%s: %v; waiting up to %s for that run, which goes on if you interrupt this command\n", node, member.ErrLocked, limit)
 		m.unlock, err = member.Lock(ctx, m.Servers[node], limit)
-		m.agents = askAgents(ctx, m.Config)
+		m.agents = reach.Answering(ctx, m.Config)
 	}
 	if err != nil || dryRun {
 		m.endTurn()
@@ -70,13 +71,12 @@ func (m *observed) Close() {
 
 // confirm asks the operator. It releases the lock first, or a question that nobody answers would keep the agents from healing the
 // node. The run takes the lock again, and checks that its plan still holds.
-func (m *observed) confirm(cmd *cobra.Command, node, warning string, show func(io.Writer) error) error {
+func (m *observed) confirm(cmd *cobra.Command, node, warning string, show func(io.Writer)) error {
 	m.endTurn()
 	return cli.Confirm(cmd, node, warning, show)
 }
 
 // writeJoined is the result of a command whose work another run has done.
-func writeJoined(w io.Writer, node string) error {
-	_, err := fmt.Fprintf(w, "%s was already rejoined by an agent or another command, so this command's options were not used: healer recovery history shows that run\n", node)
-	return err
+func writeJoined(w io.Writer, node string) {
+	fmt.Fprintf(w, "%s was already rejoined by an agent or another command, so this command's options were not used: healer recovery history shows that run\n", node)
 }

@@ -103,7 +103,8 @@ func (o options) run(ctx context.Context, w io.Writer, c *config.Config, node st
 	job.DryRun, job.OneWriter = o.dryRun, c.Writers == config.WritersPrimary
 	got, err := sequences.Protect(ctx, job)
 	if err == nil {
-		err = report{node, o.dryRun, got}.write(w, o.output)
+		result := report{node, o.dryRun, got}
+		err = cli.Show(w, o.output, result, result.write)
 	}
 	if err == nil && len(got.Failed)+len(got.Unread) > 0 {
 		return &cli.Exit{Code: 1}
@@ -133,24 +134,18 @@ func (o options) writable(ctx context.Context, s *postgres.Server) error {
 	}
 }
 
-func (r report) write(w io.Writer, output string) error {
-	if output == "json" {
-		return cli.WriteJSON(w, r)
-	}
-	var b strings.Builder
+func (r report) write(w io.Writer) {
 	verb := "goes"
 	if r.DryRun {
 		verb = "would go"
 	}
 	for _, s := range r.Set {
-		fmt.Fprintf(&b, "sequence %s %s on at %d\n", s.Sequence, verb, s.Next)
+		fmt.Fprintf(w, "sequence %s %s on at %d\n", s.Sequence, verb, s.Next)
 	}
 	if len(r.Set) == 0 {
-		fmt.Fprintf(&b, "no sequence of %s is advanced\n", r.Node)
+		fmt.Fprintf(w, "no sequence of %s is advanced\n", r.Node)
 	}
 	for _, note := range r.Notes {
-		fmt.Fprintf(&b, "note: %s\n", note)
+		fmt.Fprintf(w, "note: %s\n", note)
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
 }

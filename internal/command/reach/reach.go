@@ -97,16 +97,19 @@ func Agents(ctx context.Context, c *config.Config) map[string]api.Status {
 	return answers
 }
 
+// AnswerWithin is how long a command that also works without agents waits for their answers.
+const AnswerWithin = 2 * time.Second
+
+// Answering is Agents with that time limit.
+func Answering(ctx context.Context, c *config.Config) map[string]api.Status {
+	ctx, cancel := context.WithTimeout(ctx, AnswerWithin)
+	defer cancel()
+	return Agents(ctx, c)
+}
+
 // Ask is Agents, and also has the error of each agent that runs but cannot be asked: it refuses this
 // command's token, or the command its certificate.
 func Ask(ctx context.Context, c *config.Config) (map[string]api.Status, map[string]error) {
-	at := map[string]string{}
-	for _, n := range c.Nodes {
-		at[n.Name] = n.API
-	}
-	for _, w := range c.Witnesses {
-		at[w.Name] = w.API
-	}
 	out, refused := map[string]api.Status{}, map[string]error{}
 	client, err := Client(c, Files{})
 	if err != nil {
@@ -114,18 +117,18 @@ func Ask(ctx context.Context, c *config.Config) (map[string]api.Status, map[stri
 	}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for name, addr := range at {
+	for _, m := range c.Members() {
 		wg.Go(func() {
-			s, err := api.FetchStatus(ctx, client, addr)
+			s, err := api.FetchStatus(ctx, client, m.API)
 			_, denied := errors.AsType[*topology.Fault](err)
 			_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
 			case denied || untrusted:
-				refused[name] = err
+				refused[m.Name] = err
 			case err == nil && s.Cluster == c.Cluster:
-				out[name] = s
+				out[m.Name] = s
 			}
 		})
 	}

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"healer/config"
 	"healer/internal/command/reach"
 	"healer/planner"
 	"healer/postgres/engine"
@@ -16,15 +15,6 @@ import (
 // cluster reads the servers, and asks the agents for what these cannot show.
 type cluster struct {
 	*reach.Cluster
-}
-
-// open makes the handles without connecting.
-func open(c *config.Config) (*cluster, error) {
-	r, err := reach.Open(c, reach.Known{})
-	if err != nil {
-		return nil, err
-	}
-	return &cluster{Cluster: r}, nil
 }
 
 // observe reads all nodes, and adds what the agents know.
@@ -70,10 +60,8 @@ func (m *cluster) trigger(ctx context.Context, obs topology.Observation, failed 
 
 // logEnd is the furthest end of a node's log that an agent knows; zero if none does.
 func (m *cluster) logEnd(ctx context.Context, node string) topology.LogEnd {
-	ctx, cancel := context.WithTimeout(ctx, agentsWithin)
-	defer cancel()
 	var end topology.LogEnd
-	agents := reach.Agents(ctx, m.Config)
+	agents := reach.Answering(ctx, m.Config)
 	for _, n := range m.Config.Nodes { // in this order: if there are several logs, the first counts
 		for _, seen := range agents[n.Name].Nodes {
 			if seen.Name != node || seen.LogEnd == nil || n.Name == node {

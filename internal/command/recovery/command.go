@@ -5,6 +5,7 @@ import (
 
 	"healer/config"
 	"healer/internal/command/cli"
+	"healer/internal/command/reach"
 )
 
 // Commands are the additional commands of `healer recovery`.
@@ -31,10 +32,11 @@ func (f *flags) run(cmd *cobra.Command, check func(*cluster) error, fn func(*clu
 	if err != nil {
 		return err
 	}
-	m, err := open(c)
+	r, err := reach.Open(c, reach.Known{})
 	if err != nil {
 		return err
 	}
+	m := &cluster{Cluster: r}
 	defer m.Close()
 	if err := check(m); err != nil {
 		return cli.Usage(cmd, err)

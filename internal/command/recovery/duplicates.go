@@ -3,7 +3,6 @@ package recovery
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -150,12 +149,6 @@ func (m *cluster) valuesOf(ctx context.Context, o linkOrder, all *linksHealed) (
 
 // open reports whether the rows stay as they are.
 func (f foreseen) open() bool { return f.Outcome == outcomeAsk || f.Outcome == outcomeAway }
-
-func showDuplicates(w io.Writer, all []foreseen) {
-	for _, f := range all {
-		fmt.Fprintln(w, f.String())
-	}
-}
 
 // unanswered is the error for the duplicates that stay; nil if none does.
 func unanswered(all []foreseen) error {

@@ -27,11 +27,7 @@ import (
 
 // LinkCommand is `healer link`, with more commands than its own.
 func LinkCommand(check config.DSNCheck, more ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "link", Short: "Heal replication that has stopped between live nodes",
-		Args: cli.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	cmd := cli.Parent("link", "Heal replication that has stopped between live nodes", cli.NoArgs)
 	cmd.AddCommand(healCommand(check))
 	cmd.AddCommand(more...)
 	return cmd
@@ -147,7 +143,7 @@ func (m *cluster) runLinks(cmd *cobra.Command, o linkOrder, all *linksHealed) er
 	due := slices.DeleteFunc(slices.Clone(all.Plans), func(d *ran) bool { return o.dryRun || d.Refusal != nil || d.Empty() })
 	if len(due) > 0 && !o.yes {
 		means := "This changes rows in cluster " + m.Config.Cluster + "."
-		if err := cli.Confirm(cmd, m.Config.Cluster, means, func(w io.Writer) error { all.table(w); return nil }); err != nil {
+		if err := cli.Confirm(cmd, m.Config.Cluster, means, all.table); err != nil {
 			return err
 		}
 	}
@@ -209,10 +205,8 @@ func (m *cluster) stoppedLinks(ctx context.Context) (topology.Observation, topol
 // recallProviders opens the cluster again with what the agents remember: a worker that fails at once does not
 // show which node it reads from.
 func (m *cluster) recallProviders(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, agentsWithin)
-	defer cancel()
 	known := reach.Known{Providers: map[string]string{}}
-	for _, s := range reach.Agents(ctx, m.Config) {
+	for _, s := range reach.Answering(ctx, m.Config) {
 		maps.Copy(known.Providers, s.Providers)
 	}
 	again, err := reach.Open(m.Config, known)
@@ -227,7 +221,9 @@ func (l *linksHealed) table(w io.Writer) {
 	for _, d := range l.Plans {
 		d.table(w)
 	}
-	showDuplicates(w, l.Duplicates)
+	for _, f := range l.Duplicates {
+		fmt.Fprintln(w, f)
+	}
 	sidebyside.Write(w, l.Values)
 	if len(l.Plans)+len(l.Left)+len(l.Duplicates) == 0 {
 		fmt.Fprintln(w, "no link is stopped")

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -28,7 +29,7 @@ type lookout struct {
 }
 
 // watch starts the queries. The servers in lost count as lost until they answer.
-func watch(ctx context.Context, c *config.Config, lost map[string]bool) (*lookout, error) {
+func watch(ctx context.Context, c *config.Config, lost []string) (*lookout, error) {
 	ctx, stop := context.WithCancel(ctx)
 	l := &lookout{heard: map[string]time.Time{}, stop: stop}
 	for _, n := range c.Nodes {
@@ -37,7 +38,7 @@ func watch(ctx context.Context, c *config.Config, lost map[string]bool) (*lookou
 			l.close()
 			return nil, err
 		}
-		if !lost[n.Name] {
+		if !slices.Contains(lost, n.Name) {
 			l.hear(n.Name)
 		}
 		l.loops.Go(func() { l.ask(ctx, n.Name, p) })

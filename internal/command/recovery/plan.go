@@ -8,11 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
-	"healer/internal/codes"
 	"healer/internal/command/cli"
 	"healer/internal/workflow"
 	"healer/planner"
-	"healer/topology"
 )
 
 // exitSomething is the exit code for a plan with steps, with --detailed-exitcode.
@@ -50,21 +48,17 @@ nothing to do and 2 when there is something.`),
 		return f.run(cmd, func(m *cluster) error { return m.known("failed", *failed) }, func(m *cluster) error {
 			obs := m.observe(cmd.Context())
 			t := m.trigger(cmd.Context(), obs, *failed)
-			pol := m.policy(order{})
-			p, refusal, err := workflow.Plan(cmd.Context(), m.Engine, t, obs, pol)
+			p, refusal, err := workflow.Plan(cmd.Context(), m.Engine, t, obs, m.policy(order{}))
 			if err != nil {
 				return err
 			}
-			if err := cli.Show(cmd.OutOrStdout(), f.output, planned{p, t.Lost, refusal}, func(w io.Writer) {
-				if refusal == nil || !p.Empty() {
-					explain(w, p, t, obs)
-				}
-			}); err != nil {
+			d := &ran{planned: planned{p, t.Lost, refusal}, t: t, obs: obs}
+			if err := cli.Show(cmd.OutOrStdout(), f.output, d.planned, d.table); err != nil {
 				return err
 			}
 			switch {
 			case refusal != nil:
-				return codes.New(string(refusal.Reason)).Remedy(refusal.Remedy).Wrap(refusal)
+				return d.verdict(cmd.Context())
 			case *detailed && !p.Empty():
 				return &cli.Exit{Code: exitSomething}
 			}
@@ -74,12 +68,14 @@ nothing to do and 2 when there is something.`),
 	return cmd
 }
 
-func explain(w io.Writer, p planner.Plan, t planner.Trigger, obs topology.Observation) {
-	if n, _ := obs.Node(t.Node); n.Reachable && t.Kind == planner.Recovery {
+// explain shows the plan.
+func (d *ran) explain(w io.Writer) {
+	t := d.t
+	if n, _ := d.obs.Node(t.Node); n.Reachable && t.Kind == planner.Recovery {
 		fmt.Fprintf(w, "%s is up: this is the plan that would run if it were lost\n", t.Node)
 	}
 	if len(t.Lost) > 1 && t.Kind == planner.Recovery {
 		fmt.Fprintf(w, "not answering, and assumed to be lost: %s\n", strings.Join(t.Lost[1:], ", "))
 	}
-	fmt.Fprint(w, planner.Explain(p))
+	fmt.Fprint(w, planner.Explain(d.Plan))
 }

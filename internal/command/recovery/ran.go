@@ -80,9 +80,6 @@ func (d *ran) take(out executor.Outcome) {
 // yielded reports whether the run has given way to another session.
 func (d *ran) yielded() bool { return d.Outcome != nil && d.Outcome.State == executor.Yielded }
 
-// explain shows the plan.
-func (d *ran) explain(w io.Writer) { explain(w, d.Plan, d.t, d.obs) }
-
 func (d *ran) table(w io.Writer) {
 	if d.Refusal == nil || !d.Empty() {
 		d.explain(w)

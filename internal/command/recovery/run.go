@@ -26,9 +26,6 @@ import (
 	"healer/topology"
 )
 
-// agentsWithin is the time limit for the agents' answers.
-const agentsWithin = 2 * time.Second
-
 // exitIncomplete is the exit code of a recovery that has left out a live node.
 const exitIncomplete = 2
 
@@ -128,7 +125,7 @@ func (m *cluster) recover(cmd *cobra.Command, f *flags, o order) error {
 		case d.Refusal == nil && !o.dryRun && !d.Empty():
 			if !asked {
 				means := "The survivors will not replicate from " + o.failed + " until it rejoins."
-				if err := cli.Confirm(cmd, o.failed, means, func(w io.Writer) error { d.explain(w); return nil }); err != nil {
+				if err := cli.Confirm(cmd, o.failed, means, d.explain); err != nil {
 					return err
 				}
 				asked = true
@@ -197,9 +194,7 @@ func (m *cluster) policy(o order) planner.Policy {
 
 // agentsSay returns a refusal if running agents would work against this recovery.
 func (m *cluster) agentsSay(ctx context.Context, failed string) *planner.Refusal {
-	ctx, cancel := context.WithTimeout(ctx, agentsWithin)
-	defer cancel()
-	agents := reach.Agents(ctx, m.Config)
+	agents := reach.Answering(ctx, m.Config)
 	for _, n := range m.Config.Nodes {
 		s, ok := agents[n.Name]
 		if !ok || n.Name == failed {
@@ -227,11 +222,7 @@ func (m *cluster) agentsSay(ctx context.Context, failed string) *planner.Refusal
 
 // carryOut runs the plan, and meanwhile reports the locks that it waits for.
 func (m *cluster) carryOut(ctx context.Context, o order, d *ran, say io.Writer) error {
-	lost := map[string]bool{}
-	for _, n := range d.Lost {
-		lost[n] = true
-	}
-	guard, err := watch(ctx, m.Config, lost)
+	guard, err := watch(ctx, m.Config, d.Lost)
 	if err != nil {
 		return err
 	}

@@ -84,7 +84,7 @@ func (m *cluster) syncSchemas(cmd *cobra.Command, f *flags, o schemaOrder) error
 	}
 	if len(all.Plans) > 0 && !o.dryRun && !o.yes {
 		means := "This changes the schema of cluster " + m.Config.Cluster + "."
-		if err := cli.Confirm(cmd, m.Config.Cluster, means, func(w io.Writer) error { all.table(w); return nil }); err != nil {
+		if err := cli.Confirm(cmd, m.Config.Cluster, means, all.table); err != nil {
 			return err
 		}
 	}

@@ -24,11 +24,7 @@ type held struct {
 
 // SlotsCommand is `healer slots`.
 func SlotsCommand(check config.DSNCheck) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "slots", Short: "List replication slots; copy, advance or drop Healer's own",
-		Args: cli.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	cmd := cli.Parent("slots", "List replication slots; copy, advance or drop Healer's own", cli.NoArgs)
 	cmd.AddCommand(listCommand(check), cloneCommand(check), advanceCommand(check), dropCommand(check))
 	return cmd
 }

@@ -31,10 +31,7 @@ const (
 
 // Command is `healer schema`, with more subcommands.
 func Command(check config.DSNCheck, more ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "schema", Short: "Compare the schemas of the nodes, and make them equal", Args: cli.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	cmd := cli.Parent("schema", "Compare the schemas of the nodes, and make them equal", cli.NoArgs)
 	cmd.AddCommand(diffCommand(check))
 	cmd.AddCommand(more...)
 	return cmd

@@ -29,11 +29,7 @@ type settings struct {
 
 // Command is `healer events`. Environ is as in cli.App.
 func Command(check config.DSNCheck, environ []string) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "events", Short: "Show the events of the cluster",
-		Args: cli.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	cmd := cli.Parent("events", "Show the events of the cluster", cli.NoArgs)
 	cmd.AddCommand(tailCommand(check, environ))
 	return cmd
 }

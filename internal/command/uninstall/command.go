@@ -91,7 +91,7 @@ func (f flags) run(cmd *cobra.Command, c *config.Config) error {
 	w := &work{Cluster: c.Cluster, DryRun: f.dryRun, Running: running(ctx, c), Removed: []thing{}}
 	no := m.plan(ctx, w, f.force)
 	if f.dryRun {
-		if err := f.write(cmd.OutOrStdout(), w); err != nil {
+		if err := cli.Show(cmd.OutOrStdout(), f.output, w, w.write); err != nil {
 			return err
 		}
 	}
@@ -107,7 +107,7 @@ func (f flags) run(cmd *cobra.Command, c *config.Config) error {
 		return err
 	}
 	w.Done = true
-	return f.write(cmd.OutOrStdout(), w)
+	return cli.Show(cmd.OutOrStdout(), f.output, w, w.write)
 }
 
 // running are the agents that answer, even if it is with a refusal.
@@ -175,42 +175,31 @@ func (m *observed) remove(ctx context.Context, t thing) error {
 	}
 }
 
-// write writes the result as JSON or text.
-func (f flags) write(out io.Writer, w *work) error {
-	if f.output != "json" {
-		return w.write(out)
-	}
-	return cli.WriteJSON(out, w)
-}
-
-func (w *work) write(out io.Writer) error {
-	var b strings.Builder
+func (w *work) write(out io.Writer) {
 	verb := map[bool]string{true: "removed", false: "to be removed"}[w.Done]
 	for _, t := range w.Removed {
 		switch {
 		case t.Kind != kindFence && t.Kind != kindHold:
-			fmt.Fprintf(&b, "%s  %s: %s %s\n", verb, t.Node, t.Kind, t.Name)
+			fmt.Fprintf(out, "%s  %s: %s %s\n", verb, t.Node, t.Kind, t.Name)
 		case w.Done:
-			fmt.Fprintf(&b, "enabled  %s: subscription %s %s\n", t.Node, t.Name, t.Why)
+			fmt.Fprintf(out, "enabled  %s: subscription %s %s\n", t.Node, t.Name, t.Why)
 		default:
-			fmt.Fprintf(&b, "to be enabled  %s: subscription %s %s\n", t.Node, t.Name, t.Why)
+			fmt.Fprintf(out, "to be enabled  %s: subscription %s %s\n", t.Node, t.Name, t.Why)
 		}
 	}
 	for _, t := range w.Left {
-		fmt.Fprintf(&b, "left  %s: %s %s: %s\n", t.Node, t.Kind, t.Name, t.Why)
+		fmt.Fprintf(out, "left  %s: %s %s: %s\n", t.Node, t.Kind, t.Name, t.Why)
 		if t.ByHand != "" {
-			fmt.Fprintf(&b, "      by hand: %s\n", t.ByHand)
+			fmt.Fprintf(out, "      by hand: %s\n", t.ByHand)
 		}
 	}
 	for _, n := range w.Unread {
-		fmt.Fprintf(&b, "not read  %s: it does not answer; run this again when it is back\n", n)
+		fmt.Fprintf(out, "not read  %s: it does not answer; run this again when it is back\n", n)
 	}
 	if len(w.Running) > 0 {
-		fmt.Fprintf(&b, "agents are running on %s: they will create all of this again\n", strings.Join(w.Running, ", "))
+		fmt.Fprintf(out, "agents are running on %s: they will create all of this again\n", strings.Join(w.Running, ", "))
 	}
 	if len(w.Removed) == 0 {
-		fmt.Fprintf(&b, "no Healer objects are left on the reachable nodes\n")
+		fmt.Fprintf(out, "no Healer objects are left on the reachable nodes\n")
 	}
-	_, err := io.WriteString(out, b.String())
-	return err
 }

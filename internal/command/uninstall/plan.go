@@ -1,6 +1,7 @@
 package uninstall
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -108,9 +109,7 @@ func refusals(no []obstacle) error {
 		if o.Fault == nil {
 			continue
 		}
-		if first == nil {
-			first = o.Fault
-		}
+		first = cmp.Or(first, o.Fault)
 		why = append(why, o.Err.Error())
 		if !slices.Contains(hints, o.Hint) {
 			hints = append(hints, o.Hint)

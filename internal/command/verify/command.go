@@ -88,7 +88,7 @@ violate a constraint, 3 when something could not be compared.`),
 	f.BoolVar(&s.yes, "yes", false, "with --source: do not ask on a terminal")
 	f.StringVar(&s.prefer, "prefer", "", "with --repair: where nothing shows which version of a row is right, take that of this `NODE`")
 	f.BoolVar(&s.showValues, sidebyside.Flag, false, sidebyside.Usage)
-	cli.OutputFlag(cmd, &s.output, string(asHTML))
+	cli.OutputFlag(cmd, &s.output, asHTML)
 	f.StringVar(&s.report, "report", "", "write the result to `FILE` too: JSON or HTML if it ends in .json or .html")
 	f.BoolVarP(&s.quiet, "quiet", "q", false, "show no progress")
 	f.IntVar(&s.MaxDifferences, "max-differences", 1000, "list at most this many rows of a table; without --repair, look for no more")
@@ -99,18 +99,9 @@ violate a constraint, 3 when something could not be compared.`),
 	f.DurationVar(&s.BlockTimeout, "block-timeout", time.Minute, "give up a statement that takes longer")
 	f.DurationVar(&s.barrierTimeout, "barrier-timeout", s.barrierTimeout, "wait this long for replication to catch up")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return coded(s.run(cmd, *file, check))
+		return cli.WithCode(exitUnknown, s.run(cmd, *file, check))
 	}
 	return cmd
-}
-
-// coded gives an error without an exit code that of a comparison that could not be made.
-func coded(err error) error {
-	var exit *cli.Exit
-	if err == nil || errors.As(err, &exit) {
-		return err
-	}
-	return &cli.Exit{Code: exitUnknown, Err: err}
 }
 
 func (s *settings) run(cmd *cobra.Command, file string, check config.DSNCheck) error {
@@ -328,16 +319,14 @@ func errOf(ctx context.Context, err error) error {
 
 // write writes the document to the output and the file.
 func (s *settings) write(out io.Writer, doc document) error {
-	if err := doc.write(out, form(s.output)); err != nil || s.report == "" {
+	if err := doc.write(out, s.output); err != nil || s.report == "" {
 		return err
 	}
 	f, err := os.Create(s.report)
 	if err != nil {
 		return err
 	}
-	kind, ok := map[string]form{".json": asJSON, ".html": asHTML, ".htm": asHTML}[strings.ToLower(filepath.Ext(s.report))]
-	if !ok {
-		kind = asTable
-	}
-	return errors.Join(doc.write(f, kind), f.Close())
+	byExtension := map[string]string{".json": asJSON, ".html": asHTML, ".htm": asHTML}
+	output := cmp.Or(byExtension[strings.ToLower(filepath.Ext(s.report))], asTable)
+	return errors.Join(doc.write(f, output), f.Close())
 }

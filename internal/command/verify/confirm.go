@@ -24,10 +24,10 @@ func (s *settings) confirmSource(cmd *cobra.Command, c *config.Config, nodes []s
 	if err != nil || doc.Result == rowsync.Equal {
 		return err
 	}
-	return cli.Confirm(cmd, s.source, "The rows of all nodes will be made equal to those of "+s.source+".", func(w io.Writer) error {
-		err := doc.table(w)
+	means := "The rows of all nodes will be made equal to those of " + s.source + "."
+	return cli.Confirm(cmd, s.source, means, func(w io.Writer) {
+		doc.table(w)
 		doc.deletions(w, s.source)
-		return err
 	})
 }
 

@@ -30,23 +30,18 @@ type document struct {
 	Error string `json:"error,omitempty"`
 }
 
-// form is an output format.
-type form string
-
+// The output formats.
 const (
-	asTable form = "table"
-	asJSON  form = "json"
-	asHTML  form = "html"
+	asTable = "table"
+	asJSON  = "json"
+	asHTML  = "html"
 )
 
-func (d document) write(w io.Writer, f form) error {
-	switch f {
-	case asJSON:
-		return cli.WriteJSON(w, d)
-	case asHTML:
+func (d document) write(w io.Writer, output string) error {
+	if output == asHTML {
 		return d.html(w)
 	}
-	return d.table(w)
+	return cli.Show(w, output, d, d.table)
 }
 
 // Verdict is the result in a sentence.
@@ -243,7 +238,7 @@ func (d document) differences() *cli.Table {
 	return &t
 }
 
-func (d document) table(w io.Writer) error {
+func (d document) table(w io.Writer) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s: %s\n", d.Cluster, strings.Join(d.Nodes, ", "), d.Speed())
 	if len(d.Tables) > 0 {
@@ -266,8 +261,7 @@ func (d document) table(w io.Writer) error {
 		b.WriteString(clean(l) + "\n")
 	}
 	b.WriteString(d.Verdict() + "\n")
-	_, err := io.WriteString(w, trim(b.String()))
-	return err
+	fmt.Fprint(w, trim(b.String()))
 }
 
 // rowsText is the number of rows, for each node if they differ.

@@ -36,10 +36,10 @@ could not be refreshed or compared.`),
 	f.BoolVar(&s.dryRun, "dry-run", false, "show the subscriptions and the rows, and change nothing")
 	f.StringVar(&s.prefer, "prefer", "", "where nothing shows which version of a row is right, take that of this `NODE`")
 	f.BoolVar(&s.Copies, "keyless", false, "fill tables without a key too; only if their rows are never updated or deleted")
-	cli.OutputFlag(cmd, &s.output, string(asHTML))
+	cli.OutputFlag(cmd, &s.output, asHTML)
 	f.BoolVarP(&s.quiet, "quiet", "q", false, "show no progress")
 	f.DurationVar(&s.barrierTimeout, "barrier-timeout", time.Minute, "wait this long for replication to catch up")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return coded(s.run(cmd, *file, check)) }
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cli.WithCode(exitUnknown, s.run(cmd, *file, check)) }
 	return cmd
 }
 
@@ -80,7 +80,7 @@ func (s *settings) refreshLinks(cmd *cobra.Command, m *comparison, o rowsync.Opt
 
 func (s *settings) nothingToRefresh(cmd *cobra.Command, m *comparison, cluster string) *document {
 	const nothing = "no enabled subscription needs a refresh"
-	if form(s.output) == asTable {
+	if s.output == asTable {
 		fmt.Fprintln(cmd.OutOrStdout(), nothing)
 		return nil
 	}

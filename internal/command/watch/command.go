@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	tea "charm.land/bubbletea/v2"
@@ -86,15 +87,12 @@ func run(ctx context.Context, from source, every time.Duration, in, out *os.File
 		options = append(options, tea.WithColorProfile(colorprofile.ASCII))
 	}
 	program := tea.NewProgram(m, options...)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		from.follow(ctx, program.Send)
-	}()
+	var following sync.WaitGroup
+	following.Go(func() { from.follow(ctx, program.Send) })
 	_, err := program.Run()
 	ended := errors.Is(err, tea.ErrInterrupted) || ctx.Err() != nil // Ctrl-C, or a signal
 	cancel()
-	<-done
+	following.Wait()
 	if !ended {
 		return err
 	}

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"fmt"
 	"image/color"
 	"slices"
@@ -216,7 +217,7 @@ func size(n uint64) string {
 func (m *model) slotLines(width int) []string {
 	c := draw.Colours()
 	slots := slices.Clone(m.reading.status.Slots)
-	slices.SortStableFunc(slots, func(a, b api.Slot) int { return int(min(max(b.RetainedBytes-a.RetainedBytes, -1), 1)) })
+	slices.SortStableFunc(slots, func(a, b api.Slot) int { return cmp.Compare(b.RetainedBytes, a.RetainedBytes) })
 	most, names := int64(1), len("on → for")
 	for _, s := range slots {
 		most = max(most, s.RetainedBytes)

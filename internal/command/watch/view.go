@@ -55,7 +55,7 @@ func (m *model) frame() string {
 	case width >= wide && height >= wideHeight:
 		body = m.wideBody(width, rest)
 	case height >= tall:
-		body = m.column(width, rest, nodesPanel, progressPanel, healingPanel, slotsPanel, eventsPanel)
+		body = m.column(width, rest)
 	default:
 		body = m.tabs(width) + "\n" + m.panel(m.focus, width, max(1, rest-3))
 	}
@@ -188,12 +188,12 @@ func (m *model) wideBody(width, height int) string {
 
 func (m *model) nodeCount() int { return len(m.reading.status.Nodes) + len(m.reading.status.Witnesses) }
 
-// column stacks panels; nodes and matrix get the height that they need, the others share the rest.
-func (m *model) column(width, height int, which ...int) string {
+// column stacks the panels; nodes and matrix get the height that they need, the others share the rest.
+func (m *model) column(width, height int) string {
 	share := 0
-	rest := height - 2*len(which)
+	rest := height - 2*panelCount
 	fixed := min(m.nodeCount()+1, rest/4)
-	for _, i := range which {
+	for i := range panelCount {
 		if i == nodesPanel || i == progressPanel {
 			rest -= fixed
 		} else {
@@ -201,12 +201,12 @@ func (m *model) column(width, height int, which ...int) string {
 		}
 	}
 	var out []string
-	for n, i := range which {
+	for i := range panelCount {
 		inner := fixed
 		if i != nodesPanel && i != progressPanel {
 			inner = max(1, rest*panels()[i].weight/share)
 		}
-		if n == len(which)-1 { // the rest from rounding
+		if i == panelCount-1 { // the rest from rounding
 			inner = height - lipgloss.Height(strings.Join(out, "\n")) - 2
 		}
 		out = append(out, m.panel(i, width, max(1, inner)))

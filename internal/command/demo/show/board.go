@@ -68,11 +68,11 @@ func (b *board) apply(u Update) {
 	case Rates:
 		b.rates = u.Nodes
 		for _, r := range u.Nodes {
-			h := append(b.history[r.Node], r.PerSecond)
-			b.history[r.Node] = h[max(0, len(h)-sparks):]
+			b.history[r.Node] = draw.Tail(append(b.history[r.Node], r.PerSecond), sparks)
 		}
 	case Happened:
-		b.event(u)
+		b.events = draw.Tail(append(b.events, u), keptEvents)
+		b.plans.Take(u.Event)
 	case Result:
 		b.result = &u
 	}
@@ -94,12 +94,6 @@ func (b *board) progress(p Progress) {
 		b.applied[n] = by
 		b.fenced[n] = p.Fenced[n]
 	}
-}
-
-func (b *board) event(h Happened) {
-	b.events = append(b.events, h)
-	b.events = b.events[max(0, len(b.events)-keptEvents):]
-	b.plans.Take(h.Event)
 }
 
 // cell is a node's progress for an origin.

@@ -58,7 +58,6 @@ func (l *Live) Close() error {
 		l.program.Quit()
 		<-l.done
 		if l.err == nil || errors.Is(l.err, tea.ErrInterrupted) {
-			l.err = nil
 			_, l.err = fmt.Fprintln(l.out, l.model.last())
 		}
 	})

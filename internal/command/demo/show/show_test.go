@@ -55,7 +55,7 @@ func recorded(t *testing.T) (middle, end []Update) {
 		Step{At: at(2), Name: "gap", What: "cut the link n1 → n3"},
 		Cut{At: at(2), From: "n1", To: "n3"},
 		Note{At: at(2.5), Text: "5000 of 10000 rows written"},
-		Rates{At: at(3), Nodes: []Rate{{"n1", 100, 50, 0}, {"n2", 80, 40, 0}, {"n3", 40, 20, 0}}},
+		Rates{At: at(3), Nodes: []Rate{{"n1", 100, 50}, {"n2", 80, 40}, {"n3", 40, 20}}},
 		Progress{
 			At: at(4), Heads: map[string]topology.LSN{"n1": lsn(950000), "n2": lsn(500), "n3": lsn(400)},
 			Applied: map[string]map[string]topology.LSN{

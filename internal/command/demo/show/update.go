@@ -68,8 +68,6 @@ type Rate struct {
 	// PerSecond is the present rate of transactions, Total their number.
 	PerSecond float64
 	Total     int64
-	// Pause is the longest time between two commits of a writer.
-	Pause time.Duration
 }
 
 // Cut reports that a link was cut or restored.

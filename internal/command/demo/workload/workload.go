@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -226,7 +227,7 @@ func (w *Workload) Share(node string, orders []int64) error {
 	if w.ctx == nil {
 		return errors.New("internal error (please report it as a bug): the demo's test workload has not been started")
 	}
-	left := append([]int64(nil), orders...)
+	left := slices.Clone(orders)
 	w.done.Go(func() {
 		for i := 0; w.ctx.Err() == nil && len(left) > 0; {
 			_ = session(w.ctx, n.On, func(exec execFunc) error {
@@ -241,7 +242,7 @@ func (w *Workload) Share(node string, orders []int64) error {
 						return err
 					}
 					if remove {
-						left = append(left[:at], left[at+1:]...)
+						left = slices.Delete(left, at, at+1)
 					}
 				}
 				return nil
