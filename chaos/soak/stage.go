@@ -7,6 +7,7 @@ import (
 
 	"healer/chaos/fault"
 	"healer/chaos/history"
+	"healer/chaos/internal/chaoslab"
 	"healer/chaos/scenario"
 	"healer/events"
 	"healer/internal/concurrent/beat"
@@ -48,7 +49,7 @@ func Stage(ctx context.Context, g *Site, s *scenario.Scenario) (Staged, error) {
 	}
 	defer stop()
 	start := time.Now()
-	t := newTimeline(g.World, start, h, g.Log)
+	t := newTimeline(chaoslab.WithDoors(g.World, s.LinkOf), start, h, g.Log)
 	t.run(ctx, s.Schedule, DefaultLimits().Vain)
 	beat.Sleep(ctx, time.Until(start.Add(s.Length)))
 	skipped, troubles := t.notMade()

@@ -25,13 +25,8 @@ type wire struct {
 
 var _ fault.Wire = (*wire)(nil)
 
-// NewWire returns a wire through the caller's proxy. The layer decides which direction
-// leads to the peer. The changes of a node flow from the server of the connection to its
-// client, the peer; all else the other way.
-func NewWire(name string, layer fault.Layer, proxy *localpg.Proxy) fault.Wire {
-	return newWire(name, layer, proxy, dialHere)
-}
-
+// newWire returns a wire through a proxy. The layer decides which direction leads to the peer. The changes of a node
+// flow from the server of the connection to its client, the peer; all else the other way.
 func newWire(name string, layer fault.Layer, proxy *localpg.Proxy, dial func(context.Context, string) (net.Conn, error)) *wire {
 	w := &wire{name: name, proxy: proxy, up: localpg.Up, dial: dial}
 	if layer == fault.Replication {

@@ -11,7 +11,6 @@ import (
 
 	"healer/chaos/fault"
 	"healer/chaos/scenario"
-	"healer/chaos/soak"
 	"healer/config"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
@@ -22,8 +21,7 @@ import (
 type staging struct {
 	nodes   []string // and proxies: everything that a fault may name
 	servers map[string]*postgres.Server
-	proxies []*localpg.Proxy
-	doors   map[string]fault.Wire
+	proxies map[string]*localpg.Proxy
 	out     io.Writer
 }
 
@@ -31,7 +29,7 @@ var _ fault.World = (*staging)(nil)
 
 // openStaging connects to the servers and starts the proxies.
 func openStaging(c *config.Config, s *scenario.Scenario, out io.Writer) (_ *staging, err error) {
-	g := &staging{servers: map[string]*postgres.Server{}, doors: map[string]fault.Wire{}, out: out}
+	g := &staging{servers: map[string]*postgres.Server{}, proxies: map[string]*localpg.Proxy{}, out: out}
 	defer func() {
 		if err != nil {
 			g.close()
@@ -49,9 +47,7 @@ func openStaging(c *config.Config, s *scenario.Scenario, out io.Writer) (_ *stag
 		if err != nil {
 			return nil, fmt.Errorf("proxy %s: %w", p.Name, err)
 		}
-		g.proxies = append(g.proxies, proxy)
-		// The faults of a proxy add up, so all use the same wire.
-		g.doors[p.Name] = soak.NewWire("proxy "+p.Name, s.LinkOf(p.Name), proxy)
+		g.proxies[p.Name] = proxy
 		fmt.Fprintf(out, "proxy %s listens on %s for %s\n", p.Name, p.Listen, p.Upstream)
 		g.nodes = append(g.nodes, p.Name)
 	}
@@ -121,11 +117,11 @@ func (g *staging) Wires(fault.Layer, string, string) ([]fault.Wire, error) {
 	return nil, fault.Unable("the link does not pass through any of the scenario's proxies", "name a proxy as the node")
 }
 
-// Door implements fault.World.
-func (g *staging) Door(name string, _ fault.Layer) (fault.Wire, bool) {
-	d, ok := g.doors[name]
-	return d, ok
-}
+// Door implements fault.World. It has none itself: soak.Stage adds one for each of Proxies.
+func (g *staging) Door(string, fault.Layer) (fault.Wire, bool) { return nil, false }
+
+// Proxies returns the scenario's proxies by name.
+func (g *staging) Proxies() map[string]*localpg.Proxy { return g.proxies }
 
 // Disk implements fault.World.
 func (g *staging) Disk(string) (fault.Disk, error) { return nil, local("the disk") }
