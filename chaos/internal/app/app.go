@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 	"healer/chaos/workload"
 )
 
@@ -68,7 +69,7 @@ func Start(ctx context.Context, o Options) (*App, error) {
 	a := &App{opts: o, upcoming: releases()}
 	rand.New(rand.NewPCG(o.Seed, 0)).Shuffle(len(a.upcoming), func(i, j int) { a.upcoming[i], a.upcoming[j] = a.upcoming[j], a.upcoming[i] })
 	for i, n := range o.Nodes {
-		err := session(ctx, n, func(conn *pgx.Conn) error {
+		err := session.Do(ctx, n.On, func(conn *pgx.Conn) error {
 			_, err := conn.Exec(ctx, ownSeries(i, len(o.Nodes)))
 			return err
 		})
@@ -104,7 +105,7 @@ func (a *App) Release(ctx context.Context, node string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, opLimit)
 	defer cancel()
 	n := a.opts.Nodes[slices.IndexFunc(a.opts.Nodes, func(n workload.Node) bool { return n.Name == node })]
-	err := session(ctx, n, func(conn *pgx.Conn) error {
+	err := session.Do(ctx, n.On, func(conn *pgx.Conn) error {
 		var table string
 		if err := conn.QueryRow(ctx, articleName).Scan(&table); err != nil {
 			return err
@@ -135,13 +136,4 @@ func (a *App) note(writes []Write) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.record.Writes = append(a.record.Writes, writes...)
-}
-
-func session(ctx context.Context, n workload.Node, do func(*pgx.Conn) error) error {
-	conn, err := n.On.Connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	return do(conn)
 }

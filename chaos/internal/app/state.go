@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"healer/chaos/internal/session"
 	"healer/chaos/workload"
 )
 
@@ -56,7 +57,7 @@ func rowsSQL(articles string, reviews bool) string {
 // Read reads a node.
 func Read(ctx context.Context, n workload.Node) (State, error) {
 	s := State{Node: n.Name}
-	err := session(ctx, n, func(conn *pgx.Conn) error {
+	err := session.Do(ctx, n.On, func(conn *pgx.Conn) error {
 		var articles string
 		var reviews bool
 		err := conn.QueryRow(ctx, `select (`+articleName+`), to_regclass('app.review') is not null, array(`+shapeSQL+`)`).Scan(&articles, &reviews, &s.Shape)

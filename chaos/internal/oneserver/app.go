@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"healer/chaos/internal/session"
 	"healer/chaos/workload"
 	"healer/internal/lab/localcluster"
 )
@@ -26,17 +27,12 @@ const (
 	surveyLimit = 3 * time.Second
 )
 
-// Connector opens sessions.
-type Connector interface {
-	Connect(ctx context.Context) (*pgx.Conn, error)
-}
-
 // Options say where the application runs.
 type Options struct {
 	// Port leads to the primary.
-	Port Connector
+	Port workload.Connector
 	// Hosts, if set, leads further clients to any server that is not read-only. It needs OneWriter and Quorum.
-	Hosts Connector
+	Hosts workload.Connector
 	// Nodes lead to each server, for the judge.
 	Nodes []workload.Node
 	Seed  uint64
@@ -71,7 +67,7 @@ type App struct {
 func Prepare(ctx context.Context, o Options) (*App, error) {
 	a := &App{opts: o, nodes: map[int]string{}, stop: func() {}, history: History{OneWriter: o.OneWriter, Quorum: o.Quorum}}
 	for i, n := range o.Nodes {
-		err := session(ctx, n.On, func(conn *pgx.Conn) error {
+		err := session.Do(ctx, n.On, func(conn *pgx.Conn) error {
 			var port int
 			err := conn.QueryRow(ctx, `select inet_server_port()`).Scan(&port)
 			a.nodes[port] = n.Name
@@ -86,7 +82,7 @@ func Prepare(ctx context.Context, o Options) (*App, error) {
 	}
 	// HAProxy takes no session before it has checked the servers.
 	err := localcluster.Await(ctx, func(ctx context.Context) error {
-		return session(ctx, o.Port, func(conn *pgx.Conn) (err error) {
+		return session.Do(ctx, o.Port, func(conn *pgx.Conn) (err error) {
 			a.primary, err = a.nodeOf(ctx, conn)
 			if err == nil {
 				_, err = conn.Exec(ctx, stock())
@@ -180,7 +176,8 @@ func (a *App) admit(ctx context.Context, conn *pgx.Conn) (string, error) {
 			continue
 		}
 		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), surveyLimit)
-		_ = session(limited, n.On, func(conn *pgx.Conn) error { return m.read(limited, n.Name, conn) }) // else it is no survivor
+		// A node that fails to answer is no survivor.
+		_ = session.Do(limited, n.On, func(conn *pgx.Conn) error { return m.read(limited, n.Name, conn) })
 		cancel()
 	}
 	// The new primary comes last, so that it is not blamed for what was on its way to all.

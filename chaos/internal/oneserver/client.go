@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 	"healer/internal/concurrent/beat"
 )
 
@@ -104,7 +105,7 @@ func (c *client) session(ctx context.Context) error {
 	if c.direct {
 		way, admit = c.app.opts.Hosts, c.app.nodeOf
 	}
-	return session(opening, way, func(conn *pgx.Conn) error {
+	return session.Do(opening, way, func(conn *pgx.Conn) error {
 		node, err := admit(opening, conn)
 		for n := 0; err == nil && (c.number%2 == 0 || n < shortSession) && beat.Sleep(ctx, c.pause()); n++ {
 			err = c.transact(ctx, conn, node)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"healer/chaos/internal/session"
 	"healer/chaos/workload"
 )
 
@@ -78,7 +79,7 @@ func Read(ctx context.Context, nodes []workload.Node) (map[string]Tables, error)
 	all := map[string]Tables{}
 	for _, n := range nodes {
 		has := Tables{}
-		err := session(ctx, n.On, func(conn *pgx.Conn) error {
+		err := session.Do(ctx, n.On, func(conn *pgx.Conn) error {
 			var r Row
 			rows, _ := conn.Query(ctx, allRows) // ForEachRow returns the error
 			_, err := pgx.ForEachRow(rows, []any{&r.Table, &r.Key, &r.Value}, func() error { has.put(r); return nil })
@@ -90,20 +91,4 @@ func Read(ctx context.Context, nodes []workload.Node) (map[string]Tables, error)
 		all[n.Name] = has
 	}
 	return all, nil
-}
-
-func session(ctx context.Context, on Connector, do func(*pgx.Conn) error) error {
-	conn, err := on.Connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer hangUp(conn)
-	return do(conn)
-}
-
-// hangUp closes a session without waiting for a server that may hang.
-func hangUp(conn *pgx.Conn) {
-	ctx, cancel := context.WithTimeout(context.Background(), pace)
-	defer cancel()
-	_ = conn.Close(ctx) // the socket is closed in any case
 }

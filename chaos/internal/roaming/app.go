@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 	"healer/chaos/workload"
 )
 
@@ -122,25 +123,21 @@ func (c *client) progress() (writes []Write, trouble error) {
 func (a *App) Read(ctx context.Context) (History, error) {
 	h := a.History()
 	for _, n := range a.nodes {
-		if err := a.readNode(ctx, n, h); err != nil {
+		err := session.Do(ctx, n.On, func(conn *pgx.Conn) error { return a.readNode(ctx, conn, n.Name, h) })
+		if err != nil {
 			return h, fmt.Errorf("read the clients' rows on %s: %w", n.Name, err)
 		}
 	}
 	return h, nil
 }
 
-func (a *App) readNode(ctx context.Context, n workload.Node, h History) error {
-	conn, err := n.On.Connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close(ctx) }()
+func (a *App) readNode(ctx context.Context, conn *pgx.Conn, node string, h History) error {
 	for _, c := range a.clients {
 		s, err := c.read(ctx, conn, 0)
 		if err != nil {
 			return err
 		}
-		h[c.String()].Ends[n.Name] = s
+		h[c.String()].Ends[node] = s
 	}
 	return nil
 }

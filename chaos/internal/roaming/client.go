@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"healer/internal/concurrent/beat"
+	"healer/postgres"
 )
 
 const (
@@ -44,24 +47,23 @@ type client struct {
 func (c *client) String() string { return fmt.Sprintf("client %d of %s", c.id, c.table) }
 
 func (c *client) run(ctx context.Context) {
-	for {
-		pause := pace/2 + time.Duration(c.dice.Int64N(int64(pace)))
-		if c.eased.Load() {
-			pause *= 4
-		}
-		select {
-		case <-ctx.Done():
-			for node := range c.conns {
-				c.hangUp(node)
-			}
-			return
-		case <-time.After(pause):
-			err := c.turn(ctx)
-			c.mu.Lock()
-			c.trouble = err
-			c.mu.Unlock()
-		}
+	for beat.Sleep(ctx, c.pause()) {
+		err := c.turn(ctx)
+		c.mu.Lock()
+		c.trouble = err
+		c.mu.Unlock()
 	}
+	for node := range c.conns {
+		c.hangUp(node)
+	}
+}
+
+func (c *client) pause() time.Duration {
+	pause := pace/2 + time.Duration(c.dice.Int64N(int64(pace)))
+	if c.eased.Load() {
+		pause *= 4
+	}
+	return pause
 }
 
 // turn makes one write, if a node is fit for it. The end of ctx does not interrupt it: its outcome would be unknown.
@@ -150,9 +152,7 @@ func (c *client) open(ctx context.Context, node string) error {
 
 // hangUp closes a session without waiting for a server that may hang.
 func (c *client) hangUp(node string) {
-	ctx, cancel := context.WithTimeout(context.Background(), pace)
-	defer cancel()
-	_ = c.conns[node].Close(ctx) // the socket is closed in any case
+	postgres.Hangup(c.conns[node].PgConn())
 	delete(c.conns, node)
 }
 

@@ -11,6 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/workload"
+	"healer/internal/concurrent/beat"
+	"healer/postgres"
 )
 
 const (
@@ -30,27 +32,19 @@ type client struct {
 
 func (c *client) run(ctx context.Context) {
 	lasting := context.WithoutCancel(ctx) // the outcome of an interrupted turn would be unknown
-	defer c.hangUp(lasting)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pace/2 + time.Duration(c.dice.Int64N(int64(pace)))):
-			if c.turn(lasting) != nil {
-				c.hangUp(lasting)
-			}
+	defer c.hangUp()
+	for beat.Sleep(ctx, pace/2+time.Duration(c.dice.Int64N(int64(pace)))) {
+		if c.turn(lasting) != nil {
+			c.hangUp()
 		}
 	}
 }
 
-func (c *client) hangUp(ctx context.Context) {
-	if c.conn == nil {
-		return
+func (c *client) hangUp() {
+	if c.conn != nil {
+		postgres.Hangup(c.conn.PgConn())
+		c.conn = nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, pace)
-	defer cancel()
-	_ = c.conn.Close(ctx) // the socket is closed in any case
-	c.conn = nil
 }
 
 // turn makes one transaction. It may use any wallet that its node has, also one that others still lack.
