@@ -8,12 +8,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
+	"time"
 )
 
 // Main runs a bench until it ends or is interrupted, and ends the process.
@@ -41,6 +44,18 @@ func WriteJSON(file string, results any) error {
 	return Write(file, append(b, '\n'))
 }
 
+// ReadJSON reads what WriteJSON has written.
+func ReadJSON[T any](file string) (results T, _ error) {
+	b, err := os.ReadFile(file)
+	if err != nil {
+		return results, err
+	}
+	if err := json.Unmarshal(b, &results); err != nil {
+		return results, fmt.Errorf("%s: %w", file, err)
+	}
+	return results, nil
+}
+
 // Rewrite replaces the table between its marks in a document.
 func Rewrite(doc, name, table string) error {
 	begin, end := "<!-- "+name+" -->\n", "<!-- end "+name+" -->"
@@ -63,4 +78,19 @@ func Median(values []float64) float64 {
 	}
 	s := slices.Sorted(slices.Values(values))
 	return (s[(len(s)-1)/2] + s[len(s)/2]) / 2
+}
+
+// Milliseconds rounds to one decimal.
+func Milliseconds(d time.Duration) float64 { return math.Round(float64(d.Microseconds())/100) / 10 }
+
+// Numbers parses the value of a flag that lists numbers.
+func Numbers(flag, list string, least int) (all []int, _ error) {
+	for text := range strings.SplitSeq(list, ",") {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < least {
+			return nil, fmt.Errorf("-%s %s: give numbers of at least %d, with commas", flag, list, least)
+		}
+		all = append(all, n)
+	}
+	return all, nil
 }

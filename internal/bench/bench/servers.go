@@ -2,6 +2,7 @@ package bench
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -27,10 +28,13 @@ func WithTables(nodes, major, tables int) localpg.Options {
 // DelayLinks puts a round trip on the replication between any two nodes.
 func DelayLinks(mesh *localpg.Mesh, rtt time.Duration) {
 	for _, from := range mesh.Names() {
-		for _, to := range mesh.Names() {
-			if from != to {
-				mesh.Link(from, to).Delay(rtt / 2)
-			}
+		for _, to := range Others(mesh.Names(), from) {
+			mesh.Link(from, to).Delay(rtt / 2)
 		}
 	}
+}
+
+// Others returns the nodes without one.
+func Others(nodes []string, but string) []string {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == but })
 }

@@ -51,6 +51,7 @@ func (h *healerCluster) start(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	bench.DelayLinks(h.cluster.Mesh, h.rtt)
 	if err := h.cluster.StartAgents(); err != nil {
 		return err
 	}
@@ -74,11 +75,6 @@ func (h *healerCluster) place(ctx context.Context, node string) error {
 		return err
 	}
 	h.doors[node] = door
-	for _, to := range nodes() {
-		if to != node {
-			mesh.Link(node, to).Delay(h.rtt / 2)
-		}
-	}
 	return host.Expose(ctx, h.cluster.Addr(node).API, h.addr(node, checkPort))
 }
 

@@ -52,15 +52,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if o.speed {
-		all.Speeds, err = measureSpeeds(ctx, o, out)
-		if err != nil {
-			return err
-		}
-	}
-	if o.stalls {
-		all.Stalls, err = measureStalls(ctx, o, out)
-		if err != nil {
+	if o.speed || o.stalls {
+		if err := measureCommits(ctx, o, &all, out); err != nil {
 			return err
 		}
 	}

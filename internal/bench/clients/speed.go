@@ -32,17 +32,25 @@ const (
 //go:embed preload/flush.c
 var slowFlush string
 
-// measureSpeeds gives each kind of cluster the machine to itself, on each disk.
-func measureSpeeds(ctx context.Context, o options, out io.Writer) (all []figures.Speed, err error) {
+// measureCommits adds the cases in which nothing happens to the primary. Both need a slow disk.
+func measureCommits(ctx context.Context, o options, all *figures.Clients, out io.Writer) error {
 	dir, remove, err := localpg.TempDir(ctx, "healer-flush", func(string) {})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer remove()
 	library, err := buildSlowFlush(ctx, dir)
-	if err != nil {
-		return nil, err
+	if err == nil && o.speed {
+		all.Speeds, err = measureSpeeds(ctx, o, library, out)
 	}
+	if err == nil && o.stalls {
+		all.Stalls, err = measureStalls(ctx, o, library, out)
+	}
+	return err
+}
+
+// measureSpeeds gives each kind of cluster the machine to itself, on each disk.
+func measureSpeeds(ctx context.Context, o options, library string, out io.Writer) (all []figures.Speed, _ error) {
 	env := map[string][]string{figures.SlowDisk: {"LD_PRELOAD=" + library}}
 	for _, disk := range figures.Disks() {
 		for _, system := range figures.Confirmers() {

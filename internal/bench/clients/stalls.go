@@ -26,16 +26,7 @@ create table pgbench_accounts as select aid, (aid + 99999) / 100000 as bid, 0 as
 create table pgbench_history (tid int, bid int, aid int, delta int, mtime timestamp, filler char(22), id bigserial primary key);
 alter table pgbench_branches add primary key (bid); alter table pgbench_tellers add primary key (tid); alter table pgbench_accounts add primary key (aid)`
 
-func measureStalls(ctx context.Context, o options, out io.Writer) (all []figures.Stalls, err error) {
-	dir, remove, err := localpg.TempDir(ctx, "healer-flush", func(string) {})
-	if err != nil {
-		return nil, err
-	}
-	defer remove()
-	library, err := buildSlowFlush(ctx, dir)
-	if err != nil {
-		return nil, err
-	}
+func measureStalls(ctx context.Context, o options, library string, out io.Writer) (all []figures.Stalls, _ error) {
 	for _, system := range []string{figures.Physical, figures.HealerPrimary, figures.HealerQuorum} {
 		runs, err := runStalls(ctx, figures.Stalls{System: system}, o, library)
 		if err != nil {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -68,7 +67,7 @@ type site struct {
 	// starved drops PostgreSQL's packets between the first two nodes, silent all of the first.
 	starved, silent atomic.Bool
 
-	mu       sync.Mutex
+	// programs end with the trial.
 	programs []*localnet.Program
 }
 
@@ -145,7 +144,7 @@ func (s *site) startHAProxy(ctx context.Context) error {
 	}
 	h, err := localhaproxy.Start(ctx, s.net.Host(front), s.dir, c.String())
 	if err == nil {
-		s.own(h.Program)
+		s.programs = append(s.programs, h.Program)
 	}
 	return err
 }
@@ -196,16 +195,9 @@ func (t trial) strike(ctx context.Context, s *site, sys system) error {
 func (s *site) spawn(host string, as *syscall.Credential, name string, args ...string) (*localnet.Program, error) {
 	p, err := s.net.Host(host).Start(filepath.Join(s.dir, host+"-"+name+".log"), as, name, args...)
 	if err == nil {
-		s.own(p)
+		s.programs = append(s.programs, p)
 	}
 	return p, err
-}
-
-// own has a program end with the trial.
-func (s *site) own(p *localnet.Program) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.programs = append(s.programs, p)
 }
 
 func (s *site) killAll() {

@@ -46,30 +46,18 @@ func runLock(ctx context.Context, o options, out io.Writer) (err error) {
 	for i := range 2 * len(migrations()) * o.runs {
 		servers.Load = append(servers.Load, fmt.Sprintf(productsSQL, products(i), nodes*rowsEach-1))
 	}
-	far := map[string]int{}
-	view := func(agent string, a localcluster.Address) localcluster.Address {
-		if agent != a.Node {
-			a.DSN += fmt.Sprintf(" port=%d", far[a.Node]) // the last value counts
-		}
-		return a
-	}
+	far := bench.Regions{}
+	defer far.Close()
 	c, err := localcluster.Start(ctx, servers, localcluster.Options{
-		Program: o.program, Settings: bench.InitSettings, Enter: bench.AsService, View: view,
+		Program: o.program, Settings: bench.InitSettings, Enter: bench.AsService, View: far.View,
 	})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	for _, s := range c.Mesh.Nodes() {
-		p, err := localpg.StartProxy(s.Addr())
-		if err != nil {
-			return err
-		}
-		defer p.Close()
-		p.Delay(o.rtt / 2)
-		far[s.Name()] = p.Port()
+	if err := far.Spread(c.Mesh, o.rtt); err != nil {
+		return err
 	}
-	bench.DelayLinks(c.Mesh, o.rtt)
 	if err := errors.Join(bench.StartAgents(ctx, c), bench.AwaitRecording(ctx, c.Mesh)); err != nil {
 		return err
 	}

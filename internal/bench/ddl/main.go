@@ -10,8 +10,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"healer/internal/bench/bench"
@@ -57,9 +55,9 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 }
 
 func parse(args []string) (o options, err error) {
-	tables := ""
 	flags := flag.NewFlagSet("ddl", flag.ContinueOnError)
-	flags.StringVar(&tables, "tables", "10,10000", "how many tables the database has, with commas; temporary tables are timed with the first")
+	tables := flags.String("tables", "10,10000",
+		"how many tables the database has, with commas; temporary tables are timed with the first")
 	flags.IntVar(&o.runs, "runs", nodes, "how often each change is made, on the nodes in turn")
 	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version, 17 or later; 0: the newest there is")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
@@ -74,14 +72,11 @@ func parse(args []string) (o options, err error) {
 	if !slices.Contains([]string{"", "lock", "triggers"}, o.only) {
 		return o, fmt.Errorf("-only %s: use lock or triggers", o.only)
 	}
-	for n := range strings.SplitSeq(tables, ",") {
-		size, err := strconv.Atoi(n)
-		if err != nil || size < 1 || o.runs < 1 {
-			return o, fmt.Errorf("-tables %s, -runs %d: give numbers of at least 1", tables, o.runs)
-		}
-		o.tables = append(o.tables, size)
+	if o.runs < 1 {
+		return o, fmt.Errorf("-runs %d: give at least 1", o.runs)
 	}
-	return o, nil
+	o.tables, err = bench.Numbers("tables", *tables, 1)
+	return o, err
 }
 
 // measure adds the figures of a cluster with so many tables.

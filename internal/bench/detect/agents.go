@@ -25,7 +25,7 @@ const tuning = "mode: observe\n"
 
 // newAgents describes the agents of one of several clusters on the same servers. On the hosts of a
 // virtual network, the cluster's number gives it ports of its own.
-func newAgents(ctx context.Context, o options, number int, mesh *localpg.Mesh, hosts map[string]*localnet.Host) (*agents, error) {
+func newAgents(ctx context.Context, o options, number int, mesh *localpg.Mesh, hosts network) (*agents, error) {
 	name := fmt.Sprintf("bench-%d", number+1)
 	c, err := localcluster.On(ctx, mesh, localcluster.Options{Name: name, Settings: tuning})
 	if err != nil {
@@ -37,7 +37,7 @@ func newAgents(ctx context.Context, o options, number int, mesh *localpg.Mesh, h
 			return nil, errors.Join(err, c.Close())
 		}
 	}
-	a := &agents{watch: newWatch(name, mesh.Names()), cluster: c, procs: map[string]*process{}}
+	a := &agents{watch: newWatch(name), cluster: c, procs: map[string]*process{}}
 	for _, n := range mesh.Names() {
 		a.procs[n] = &process{
 			program: o.healer, host: hosts[n], lines: func(line []byte) { a.line(n, line) },
@@ -54,25 +54,10 @@ func (a *agents) start(node string) error {
 	return a.procs[node].start()
 }
 
-func (a *agents) startAll() error {
-	for _, n := range a.nodes {
-		if err := a.start(n); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func (a *agents) killAll() {
 	for _, p := range a.procs {
 		p.kill()
 	}
-}
-
-// settled waits until all nodes are up according to all agents.
-func (a *agents) settled(ctx context.Context) error {
-	_, err := a.all(ctx, a.nodes, a.nodes, up)
-	return err
 }
 
 // hostAddress returns the addresses of a node on its host.

@@ -2,12 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
 
+	"healer/internal/bench/bench"
 	"healer/internal/bench/figures"
 	"healer/internal/lab/localnet"
+	"healer/postgres"
 )
 
 // scenario is one row of the table.
@@ -52,12 +55,7 @@ func rounds(trials, each int) int { return (trials + each - 1) / each }
 
 // pause waits a random time, so that a fault happens anywhere between two probes.
 func pause(ctx context.Context, least time.Duration) error {
-	select {
-	case <-time.After(least + rand.N(400*time.Millisecond)): //nolint:gosec // no secret
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return postgres.Pause(ctx, least+rand.N(400*time.Millisecond)) //nolint:gosec // no secret
 }
 
 // in repeats a trial in a lab.
@@ -66,11 +64,7 @@ func in(ctx context.Context, o options, clusters, groups, trials int, virtual bo
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if e := l.close(); err == nil {
-			err = e
-		}
-	}()
+	defer func() { err = errors.Join(err, l.close()) }()
 	n := rounds(trials, max(clusters, groups))
 	for i := range n {
 		if err := l.settled(ctx); err != nil {
@@ -99,7 +93,7 @@ func kills(agent bool) func(context.Context, options, *figures.Detection) error 
 				for _, a := range l.clusters {
 					a.procs[victim].last.Load().SignalGroup(9)
 				}
-				watching = others(l.nodes, victim)
+				watching = bench.Others(l.nodes, victim)
 			}
 			if err := l.mesh.Node(victim).KillPostmaster(ctx); err != nil {
 				return err
@@ -107,7 +101,6 @@ func kills(agent bool) func(context.Context, options, *figures.Detection) error 
 			if err := l.seen(ctx, r, victim, watching, begin); err != nil {
 				return err
 			}
-			l.tally(r, victim, begin)
 			if err := l.mesh.Kill(ctx, victim); err != nil {
 				return err
 			}
@@ -131,8 +124,6 @@ func kills(agent bool) func(context.Context, options, *figures.Detection) error 
 		return in(ctx, o, 0, 12, o.trials, false, func(l *lab, victim string) error {
 			begin := time.Now()
 			l.members.procs[victim].kill()
-			ctx, cancel := context.WithTimeout(ctx, seeLimit)
-			defer cancel()
 			if err := l.members.await(ctx, r, victim, begin); err != nil {
 				return err
 			}
@@ -157,11 +148,7 @@ func vanish(ctx context.Context, o options, r *figures.Detection) error {
 	err := in(ctx, o, o.clusters, 0, o.trials, true, func(l *lab, victim string) error {
 		begin := gone(l, victim)
 		defer l.net.Heal()
-		if err := l.seen(ctx, r, victim, others(l.nodes, victim), begin); err != nil {
-			return err
-		}
-		l.tally(r, victim, begin)
-		return nil
+		return l.seen(ctx, r, victim, bench.Others(l.nodes, victim), begin)
 	})
 	if err != nil {
 		return err
@@ -169,8 +156,6 @@ func vanish(ctx context.Context, o options, r *figures.Detection) error {
 	return in(ctx, o, 0, 12, o.trials, true, func(l *lab, victim string) error {
 		begin := gone(l, victim)
 		defer l.net.Heal()
-		ctx, cancel := context.WithTimeout(ctx, seeLimit)
-		defer cancel()
 		return l.members.await(ctx, r, victim, begin)
 	})
 }
@@ -183,11 +168,7 @@ func frozenServer(ctx context.Context, o options, r *figures.Detection) error {
 			return err
 		}
 		defer l.mesh.Node(victim).Thaw()
-		if err := l.seen(ctx, r, victim, l.nodes, begin); err != nil {
-			return err
-		}
-		l.tally(r, victim, begin)
-		return nil
+		return l.seen(ctx, r, victim, l.nodes, begin)
 	})
 }
 
@@ -213,7 +194,6 @@ func frozenAgent(d time.Duration) func(context.Context, options, *figures.Detect
 				err = pause(ctx, settleAfter)
 			}
 			l.tally(r, "", begin)
-			l.members.tally(r, "", begin)
 			return err
 		})
 	}
@@ -234,7 +214,6 @@ func faulty(f func(localnet.Packet) localnet.Fate) func(context.Context, options
 				err = pause(ctx, settleAfter)
 			}
 			l.tally(r, "", begin)
-			l.members.tally(r, "", begin)
 			return err
 		})
 	}
@@ -242,16 +221,12 @@ func faulty(f func(localnet.Packet) localnet.Fate) func(context.Context, options
 
 // overload runs four busy processes for each core, in a hundred slices of the configured
 // time.
-func overload(ctx context.Context, o options, r *figures.Detection) error {
+func overload(ctx context.Context, o options, r *figures.Detection) (err error) {
 	l, err := newLab(ctx, o, 1, 1, false)
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if e := l.close(); err == nil {
-			err = e
-		}
-	}()
+	defer func() { err = errors.Join(err, l.close()) }()
 	stop, err := burn(o)
 	if err != nil {
 		return err
@@ -260,13 +235,10 @@ func overload(ctx context.Context, o options, r *figures.Detection) error {
 	for i := range o.trials {
 		begin := time.Now()
 		l.reset()
-		select {
-		case <-time.After(o.load / time.Duration(o.trials)):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := postgres.Pause(ctx, o.load/time.Duration(o.trials)); err != nil {
+			return err
 		}
 		l.tally(r, "", begin)
-		l.members.tally(r, "", begin)
 		if (i+1)%max(o.trials/5, 1) == 0 {
 			fmt.Fprintf(o.log, "  %d of %d slices\n", i+1, o.trials)
 		}

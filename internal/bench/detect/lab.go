@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"healer/internal/bench/bench"
 	"healer/internal/bench/figures"
 	"healer/internal/lab/localnet"
 	"healer/internal/lab/localpg"
@@ -24,9 +25,12 @@ type lab struct {
 	mesh     *localpg.Mesh
 	net      *localnet.Network // nil on the loopback
 	clusters []*agents
-	members  *members
+	members  members
 	cancel   context.CancelFunc
 }
+
+// network has the host of each node; none on the loopback.
+type network map[string]*localnet.Host
 
 // serverPort is the servers' port on their hosts.
 const serverPort = 5432
@@ -58,7 +62,7 @@ func newLab(ctx context.Context, o options, clusters, groups int, virtual bool) 
 	if err != nil {
 		return nil, err
 	}
-	hosts := map[string]*localnet.Host{}
+	hosts := network{}
 	if virtual {
 		l.net, err = localnet.New(l.nodes)
 		if err != nil {
@@ -79,26 +83,24 @@ func newLab(ctx context.Context, o options, clusters, groups int, virtual bool) 
 		if err := l.settled(ctx); err != nil {
 			return nil, err
 		}
-		if !virtual {
-			hosts = nil
-		}
-		l.members, err = newMembers(ctx, o, l.dir, l.nodes, hosts, 2*groups)
-		if err != nil {
+		if err := l.startMembers(ctx, hosts, 2*groups); err != nil {
 			return nil, err
 		}
 	}
 	return l, l.settled(ctx)
 }
 
-func (l *lab) startAgents(ctx context.Context, clusters int, hosts map[string]*localnet.Host) error {
+func (l *lab) startAgents(ctx context.Context, clusters int, hosts network) error {
 	for i := range clusters {
 		a, err := newAgents(ctx, l.o, i, l.mesh, hosts)
 		if err != nil {
 			return err
 		}
 		l.clusters = append(l.clusters, a)
-		if err := a.startAll(); err != nil {
-			return err
+		for _, n := range l.nodes {
+			if err := a.start(n); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -109,26 +111,21 @@ func (l *lab) settled(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, settleLimit)
 	defer cancel()
 	for _, a := range l.clusters {
-		if err := a.settled(ctx); err != nil {
+		if _, err := a.all(ctx, l.nodes, l.nodes, up); err != nil {
 			return err
 		}
 	}
-	if l.members != nil {
-		return l.members.settled(ctx)
-	}
-	return nil
+	return l.members.settled(ctx)
 }
 
 func (l *lab) reset() {
 	for _, a := range l.clusters {
 		a.reset()
 	}
-	if l.members != nil {
-		l.members.reset()
-	}
+	l.members.reset()
 }
 
-// seen waits until the given agents of each cluster have judged the victim failed.
+// seen waits until the given agents of each cluster have judged the victim failed, and adds the trial.
 func (l *lab) seen(ctx context.Context, r *figures.Detection, victim string, agents []string, since time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, seeLimit)
 	defer cancel()
@@ -137,7 +134,7 @@ func (l *lab) seen(ctx context.Context, r *figures.Detection, victim string, age
 	for i, a := range l.clusters {
 		g.Go(func() error {
 			at, err := a.all(ctx, agents, []string{victim}, failed)
-			samples[i] = ms(at.Sub(since))
+			samples[i] = bench.Milliseconds(at.Sub(since))
 			return err
 		})
 	}
@@ -145,6 +142,7 @@ func (l *lab) seen(ctx context.Context, r *figures.Detection, victim string, age
 		return err
 	}
 	r.Samples = append(r.Samples, samples...)
+	l.tally(r, victim, since)
 	return nil
 }
 
@@ -153,11 +151,12 @@ func (l *lab) seen(ctx context.Context, r *figures.Detection, victim string, age
 func (l *lab) tally(r *figures.Detection, victim string, since time.Time) {
 	for _, a := range l.clusters {
 		r.Trials++
-		if a.wrong(victim, since) > 0 {
+		if a.wrong(victim, since) {
 			r.Wrong++
 			fmt.Fprintf(l.o.log, "  WRONG in %s: %+v\n", a.name, a.failures)
 		}
 	}
+	l.members.tally(r, victim, since)
 }
 
 func (l *lab) close() error {
@@ -166,9 +165,7 @@ func (l *lab) close() error {
 		a.killAll()
 		err = errors.Join(err, a.cluster.Close())
 	}
-	if l.members != nil {
-		l.members.killAll()
-	}
+	l.members.killAll()
 	l.cancel()
 	if l.net != nil {
 		l.net.Close()

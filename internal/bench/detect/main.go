@@ -5,11 +5,13 @@ package main
 
 import (
 	"context"
-	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -57,7 +59,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	case o.burn:
 		return spin(ctx)
 	case o.member != "":
-		return runMembersFile(ctx, o.member, out)
+		return runMembers(ctx, o.member, out)
 	}
 	o.self, err = os.Executable()
 	if err != nil {
@@ -66,9 +68,9 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if _, err := os.Stat(o.healer); err != nil {
 		return fmt.Errorf("the program to measure: %w (make build makes it; -healer names another)", err)
 	}
-	b, err := readBook(o.out)
-	if err != nil {
-		return fmt.Errorf("%s: %w", o.out, err)
+	b, err := bench.ReadJSON[figures.Detections](o.out)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	if err := measure(ctx, o, &b); err != nil {
 		return err
@@ -77,26 +79,13 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	return figures.Save(o.out, b, o.docs)
 }
 
-// runMembersFile runs the members that a file describes.
-func runMembersFile(ctx context.Context, file string, out io.Writer) error {
-	data, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-	var configs []memberConfig
-	if err := json.Unmarshal(data, &configs); err != nil {
-		return err
-	}
-	return runMembers(ctx, configs, out)
-}
-
 // measure runs the cases, one after another, and writes the file after each. When a case
 // fails, the others still run.
 func measure(ctx context.Context, o options, b *figures.Detections) error {
 	var failed []string
 	for _, c := range cases() {
-		old, had := find(*b, c.name)
-		if !wanted(o.only, c.name) || (o.resume && had && old.Trials >= o.trials) {
+		enough := func(old figures.Detection) bool { return old.Name == c.name && old.Trials >= o.trials }
+		if !wanted(o.only, c.name) || (o.resume && slices.ContainsFunc(b.Cases, enough)) {
 			continue
 		}
 		fmt.Fprintf(o.log, "%s %s ...\n", time.Now().Format(time.TimeOnly), c.name)
@@ -124,14 +113,7 @@ func measure(ctx context.Context, o options, b *figures.Detections) error {
 	return nil
 }
 
+// wanted is true of every name if only is empty.
 func wanted(only, name string) bool {
-	if only == "" {
-		return true
-	}
-	for _, part := range strings.Split(only, ",") {
-		if strings.Contains(name, part) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(strings.Split(only, ","), func(part string) bool { return strings.Contains(name, part) })
 }

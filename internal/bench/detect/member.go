@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -13,8 +12,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"healer/internal/bench/bench"
 	"healer/internal/bench/figures"
-	"healer/internal/lab/localnet"
 )
 
 // memberConfig configures one plain member of one group in a child process.
@@ -28,9 +27,13 @@ type memberConfig struct {
 	Tuned bool `json:"tuned"`
 }
 
-// runMembers runs plain members until ctx ends. Each writes its verdicts about the
+// runMembers runs the plain members of a file until ctx ends. Each writes its verdicts about the
 // others, in lines like an agent's, with its group.
-func runMembers(ctx context.Context, configs []memberConfig, out io.Writer) error {
+func runMembers(ctx context.Context, file string, out io.Writer) error {
+	configs, err := bench.ReadJSON[[]memberConfig](file)
+	if err != nil {
+		return err
+	}
 	var mu sync.Mutex
 	for _, s := range configs {
 		conf := memberlist.DefaultLANConfig()
@@ -104,61 +107,62 @@ func (t memberEvents) NotifyUpdate(*memberlist.Node) {}
 
 // members holds groups of plain members, half of them with memberlist's defaults and half
 // tuned. One process for each node runs its member of every group, so that one kill
-// counts as many trials.
+// counts as many trials. The zero value has no groups.
 type members struct {
-	nodes   []string
-	procs   map[string]*process
-	watches map[bool][]*watch // by tuned
+	nodes  []string
+	procs  map[string]*process
+	groups []group
 }
 
-func newMembers(ctx context.Context, o options, dir string, nodes []string, hosts map[string]*localnet.Host, groups int) (*members, error) {
-	m := &members{nodes: nodes, procs: map[string]*process{}, watches: map[bool][]*watch{}}
+type group struct {
+	*watch
+	tuned bool
+}
+
+func (l *lab) startMembers(ctx context.Context, hosts network, groups int) error {
+	m := &l.members
+	*m = members{nodes: l.nodes, procs: map[string]*process{}}
 	byName := map[string]*watch{}
 	configs := map[string][]memberConfig{}
-	places, err := memberPlaces(ctx, nodes, hosts, groups)
+	places, err := memberPlaces(ctx, l.nodes, hosts, groups)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for i, addrs := range places {
 		tuned := i%2 == 1
-		w := newWatch(fmt.Sprintf("memberlist-%d", i), nodes)
+		w := newWatch(fmt.Sprintf("memberlist-%d", i))
 		byName[w.name] = w
-		m.watches[tuned] = append(m.watches[tuned], w)
-		for _, n := range nodes {
+		m.groups = append(m.groups, group{w, tuned})
+		for _, n := range l.nodes {
 			s := memberConfig{Group: w.name, Name: n, Addr: addrs[n].host, Port: addrs[n].port, Tuned: tuned, Peers: map[string]string{}}
-			for _, p := range others(nodes, n) {
+			for _, p := range bench.Others(l.nodes, n) {
 				s.Peers[p] = fmt.Sprintf("%s/%s:%d", p, addrs[p].host, addrs[p].port)
 			}
 			configs[n] = append(configs[n], s)
 		}
 	}
-	for _, n := range nodes {
-		b, err := json.Marshal(configs[n])
-		if err != nil {
-			return nil, err
+	for _, n := range l.nodes {
+		file := filepath.Join(l.dir, "configs-"+n+".json")
+		if err := bench.WriteJSON(file, configs[n]); err != nil {
+			return err
 		}
-		file := filepath.Join(dir, "configs-"+n+".json")
-		if err := os.WriteFile(file, b, 0o600); err != nil {
-			return nil, err
-		}
-		m.procs[n] = &process{program: o.self, args: []string{"-member", file}, host: hosts[n], lines: func(line []byte) {
+		lines := func(line []byte) {
 			var of memberLine
 			if json.Unmarshal(line, &of) == nil && byName[of.Group] != nil {
 				byName[of.Group].line(n, line)
 			}
-		}}
+		}
+		m.procs[n] = &process{program: l.o.self, args: []string{"-member", file}, host: hosts[n], lines: lines}
 		if err := m.start(n); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return m, nil
+	return nil
 }
 
 func (m *members) start(node string) error {
-	for _, ws := range m.watches {
-		for _, w := range ws {
-			w.forget(node)
-		}
+	for _, g := range m.groups {
+		g.forget(node)
 	}
 	return m.procs[node].start()
 }
@@ -171,12 +175,10 @@ func (m *members) killAll() {
 
 // settled waits until all members are up according to all others.
 func (m *members) settled(ctx context.Context) error {
-	for _, ws := range m.watches {
-		for _, w := range ws {
-			for _, n := range m.nodes {
-				if _, err := w.all(ctx, []string{n}, others(m.nodes, n), up); err != nil {
-					return err
-				}
+	for _, g := range m.groups {
+		for _, n := range m.nodes {
+			if _, err := g.all(ctx, []string{n}, bench.Others(m.nodes, n), up); err != nil {
+				return err
 			}
 		}
 	}
@@ -184,37 +186,33 @@ func (m *members) settled(ctx context.Context) error {
 }
 
 func (m *members) reset() {
-	for _, ws := range m.watches {
-		for _, w := range ws {
-			w.reset()
-		}
+	for _, g := range m.groups {
+		g.reset()
 	}
 }
 
 // tally adds a trial of every group: whether it judged a living member failed.
 func (m *members) tally(r *figures.Detection, victim string, since time.Time) {
-	for tuned, ws := range m.watches {
-		p := plain(r, tuned)
-		for _, w := range ws {
-			p.Trials++
-			if w.wrong(victim, since) > 0 {
-				p.Wrong++
-			}
+	for _, g := range m.groups {
+		p := plain(r, g.tuned)
+		p.Trials++
+		if g.wrong(victim, since) {
+			p.Wrong++
 		}
 	}
 }
 
 // await waits until every group's survivors have judged the victim failed.
 func (m *members) await(ctx context.Context, r *figures.Detection, victim string, since time.Time) error {
-	for tuned, ws := range m.watches {
-		for _, w := range ws {
-			at, err := w.all(ctx, others(m.nodes, victim), []string{victim}, failed)
-			if err != nil {
-				return err
-			}
-			p := plain(r, tuned)
-			p.Samples = append(p.Samples, ms(at.Sub(since)))
+	ctx, cancel := context.WithTimeout(ctx, seeLimit)
+	defer cancel()
+	for _, g := range m.groups {
+		at, err := g.all(ctx, bench.Others(m.nodes, victim), []string{victim}, failed)
+		if err != nil {
+			return err
 		}
+		p := plain(r, g.tuned)
+		p.Samples = append(p.Samples, bench.Milliseconds(at.Sub(since)))
 	}
 	return nil
 }

@@ -28,8 +28,7 @@ const (
 // watch follows a group of observers of the same nodes: the agents of a cluster, or
 // plain members.
 type watch struct {
-	name  string
-	nodes []string
+	name string
 
 	mu      sync.Mutex
 	changed chan struct{}
@@ -44,9 +43,9 @@ type failure struct {
 	at             time.Time
 }
 
-func newWatch(name string, nodes []string) *watch {
+func newWatch(name string) *watch {
 	return &watch{
-		name: name, nodes: nodes, changed: make(chan struct{}), holds: map[[2]string]verdictLine{}, tail: map[string][]string{},
+		name: name, changed: make(chan struct{}), holds: map[[2]string]verdictLine{}, tail: map[string][]string{},
 	}
 }
 
@@ -84,18 +83,12 @@ func (w *watch) reset() {
 	w.failures = nil
 }
 
-// wrong counts the failures of nodes other than the victim, and those of the victim
-// from before it was hit. An empty victim makes every failure wrong.
-func (w *watch) wrong(victim string, since time.Time) int {
+// wrong reports whether a node other than the victim was judged failed, or the victim before it was hit. An empty
+// victim makes every failure wrong.
+func (w *watch) wrong(victim string, since time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	n := 0
-	for _, f := range w.failures {
-		if f.node != victim || f.at.Before(since) {
-			n++
-		}
-	}
-	return n
+	return slices.ContainsFunc(w.failures, func(f failure) bool { return f.node != victim || f.at.Before(since) })
 }
 
 // all waits until every one of the observers has this verdict about every one of the
@@ -131,9 +124,4 @@ func (w *watch) latest(observers, nodes []string, life string) (last time.Time, 
 		}
 	}
 	return last, ""
-}
-
-// others returns the nodes without one.
-func others(nodes []string, but string) []string {
-	return slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == but })
 }

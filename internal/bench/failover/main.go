@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -53,9 +51,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 }
 
 func parse(args []string) (o options, err error) {
-	rows := ""
 	flags := flag.NewFlagSet("failover", flag.ContinueOnError)
-	flags.StringVar(&rows, "rows", "200000,20000000", "sizes of the table, with commas")
+	rows := flags.String("rows", "200000,20000000", "sizes of the table, with commas")
 	flags.IntVar(&o.tail, "tail", 10_000, "how many rows the standby lacks, and how many it writes itself")
 	flags.IntVar(&o.runs, "runs", 3, "how often the standby is promoted; the median counts")
 	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version, 17 or later; 0: the newest there is")
@@ -65,14 +62,11 @@ func parse(args []string) (o options, err error) {
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
-	for n := range strings.SplitSeq(rows, ",") {
-		size, err := strconv.Atoi(n)
-		if err != nil || size < 1 || o.runs < 1 || o.tail < 1 {
-			return o, fmt.Errorf("-rows %s, -runs %d, -tail %d: give numbers of at least 1", rows, o.runs, o.tail)
-		}
-		o.rows = append(o.rows, size)
+	if o.runs < 1 || o.tail < 1 {
+		return o, fmt.Errorf("-runs %d, -tail %d: give at least 1", o.runs, o.tail)
 	}
-	return o, nil
+	o.rows, err = bench.Numbers("rows", *rows, 1)
+	return o, err
 }
 
 // cluster is a mesh with agents that may take a node back by themselves.

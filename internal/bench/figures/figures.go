@@ -3,7 +3,6 @@
 package figures
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -114,7 +113,7 @@ func source(mark string) (string, writer) {
 // marked writes a table between the marks of that name.
 func marked[T any](mark string, render func(T) string) writer {
 	return func(page, file string) error {
-		results, err := read[T](file)
+		results, err := bench.ReadJSON[T](file)
 		if err != nil {
 			return err
 		}
@@ -127,7 +126,7 @@ func marked[T any](mark string, render func(T) string) writer {
 }
 
 func rewriteDetections(page, file string) error {
-	results, err := read[Detections](file)
+	results, err := bench.ReadJSON[Detections](file)
 	if err != nil {
 		return err
 	}
@@ -138,7 +137,7 @@ func rewriteDetections(page, file string) error {
 const plottedLoss = 0.05
 
 func rewriteSimulation(page, file string) error {
-	results, err := read[struct{ Cases []sim.Row }](file)
+	results, err := bench.ReadJSON[struct{ Cases []sim.Row }](file)
 	if err != nil {
 		return err
 	}
@@ -151,17 +150,6 @@ func rewriteSimulation(page, file string) error {
 		return err
 	}
 	return errors.Join(bench.Write(page, text), bench.Write(beside(page, "sim-detect.svg"), sim.Picture(results.Cases, plottedLoss)))
-}
-
-func read[T any](file string) (results T, _ error) {
-	b, err := os.ReadFile(file)
-	if err != nil {
-		return results, err
-	}
-	if err := json.Unmarshal(b, &results); err != nil {
-		return results, fmt.Errorf("%s: %w", file, err)
-	}
-	return results, nil
 }
 
 func beside(page, name string) string { return filepath.Join(filepath.Dir(page), name) }

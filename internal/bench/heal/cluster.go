@@ -14,6 +14,7 @@ import (
 	"healer/api"
 	"healer/events"
 	"healer/events/natsbus"
+	"healer/internal/bench/bench"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/postgres"
@@ -54,23 +55,18 @@ func (o options) written() []string {
 type cluster struct {
 	*localcluster.Cluster
 
-	opts options
-	// far has the proxy by which each server is reached from other regions; none without a distance.
-	far   map[string]*localpg.Proxy
+	opts  options
+	far   bench.Regions // empty without a distance
 	buses []*natsbus.Client
 	seen  *receivedEvents
 }
 
 func newCluster(ctx context.Context, o options, out io.Writer) (_ *cluster, err error) {
-	c := &cluster{opts: o, seen: newReceivedEvents()}
-	view := func(agent string, a localcluster.Address) localcluster.Address {
-		a.DSN = c.dsn(agent, a.Node)
-		return a
-	}
+	c := &cluster{opts: o, far: bench.Regions{}, seen: newReceivedEvents()}
 	fmt.Fprintf(out, "starting %d servers and agents\n", o.nodes)
 	c.Cluster, err = localcluster.Start(ctx,
 		localpg.Options{Nodes: o.nodes, Major: o.major, Links: true, Durable: o.durable, Schema: schema(o)},
-		localcluster.Options{Name: clusterName, Program: o.program, Dir: o.keep, View: view})
+		localcluster.Options{Name: clusterName, Program: o.program, Dir: o.keep, View: c.far.View})
 	if err != nil {
 		return nil, err
 	}
@@ -79,8 +75,10 @@ func newCluster(ctx context.Context, o options, out io.Writer) (_ *cluster, err 
 			err = errors.Join(err, c.close())
 		}
 	}()
-	if err := c.spread(); err != nil {
-		return nil, err
+	if o.rtt > 0 {
+		if err := c.far.Spread(c.Mesh, o.rtt); err != nil {
+			return nil, err
+		}
 	}
 	if err := c.StartAgents(); err != nil {
 		return nil, err
@@ -122,11 +120,8 @@ func (c *cluster) close() error {
 	for _, b := range c.buses {
 		b.Close()
 	}
-	err := c.Close()
-	for _, p := range c.far {
-		p.Close()
-	}
-	return err
+	defer c.far.Close()
+	return c.Close()
 }
 
 // kill simulates the loss of a host: server and agent get SIGKILL. It returns the time of
@@ -146,6 +141,13 @@ func (c *cluster) kill(ctx context.Context, node string) (time.Time, error) {
 	err := c.KillNode(ctx, node)
 	both.Wait()
 	return at, err
+}
+
+// heal ends the faults of all links, and leaves their distance.
+func (c *cluster) heal() error {
+	err := c.Mesh.Heal()
+	bench.DelayLinks(c.Mesh, c.opts.rtt)
+	return err
 }
 
 // restore starts the node again and waits until the cluster is healthy.

@@ -11,8 +11,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strconv"
-	"strings"
 	"time"
 
 	"healer/internal/bench/bench"
@@ -62,7 +60,6 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 }
 
 func parse(args []string) (o options, err error) {
-	filled := ""
 	flags := flag.NewFlagSet("heal", flag.ContinueOnError)
 	flags.IntVar(&o.runs, "runs", 100, "how many nodes are killed, one after the other")
 	flags.IntVar(&o.rows, "rows", 10_000, "rows that the lost node wrote and one survivor lacks")
@@ -78,18 +75,12 @@ func parse(args []string) (o options, err error) {
 	flags.StringVar(&o.kill, "kill", "", "kill this node each time; empty: each in its turn")
 	flags.StringVar(&o.keep, "logs", "", "keep the agents' logs in this directory")
 	flags.DurationVar(&o.limit, "limit", 2*time.Minute, "the longest that each part of a run may take")
-	flags.StringVar(&filled, "filled", "", "sizes of the table, with commas: heal with each, beside pgEdge ACE if -ace names it")
+	filled := flags.String("filled", "",
+		"sizes of the table, with commas: heal with each, beside pgEdge ACE if -ace names it")
 	flags.StringVar(&o.ace, "ace", "", "the program of pgEdge ACE")
 	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return o, err
-	}
-	for size := range strings.FieldsFuncSeq(filled, func(r rune) bool { return r == ',' }) {
-		rows, err := strconv.Atoi(size)
-		if err != nil || rows < 0 {
-			return o, fmt.Errorf("-filled %s: give numbers of rows, with commas", filled)
-		}
-		o.filled = append(o.filled, rows)
 	}
 	switch {
 	case o.runs < 1:
@@ -106,7 +97,10 @@ func parse(args []string) (o options, err error) {
 	if _, err := os.Stat(o.program); err != nil {
 		return o, fmt.Errorf("-program: %w: make build", err)
 	}
-	return o, nil
+	if *filled != "" {
+		o.filled, err = bench.Numbers("filled", *filled, 0)
+	}
+	return o, err
 }
 
 // measure makes the runs. A run that fails counts as one that did not converge; when the

@@ -10,7 +10,6 @@ import (
 
 	"healer/internal/bench/ace"
 	"healer/internal/bench/figures"
-	"healer/internal/lab/localpg"
 )
 
 // races runs a contest for each size, and writes the results.
@@ -70,7 +69,8 @@ func (c *cluster) byACE(ctx context.Context, n int) (time.Duration, error) {
 		return 0, err
 	}
 	// Like the agent that heals, it runs beside one of the survivors.
-	program, err := ace.New(ctx, c.opts.ace, dir, []string{source, laggard}, func(n string) string { return c.dsn(source, n) })
+	dsn := func(n string) string { return c.far.View(source, c.Addr(n)).DSN }
+	program, err := ace.New(ctx, c.opts.ace, dir, []string{source, laggard}, dsn)
 	if err != nil {
 		return 0, err
 	}
@@ -88,23 +88,6 @@ func (c *cluster) byACE(ctx context.Context, n int) (time.Duration, error) {
 		}
 	}
 	took := time.Since(begin)
-	return took, c.repaired(ctx, n, source, laggard)
-}
-
-// repaired checks that both have the rows of run n, whatever their origins and timestamps
-// are.
-func (c *cluster) repaired(ctx context.Context, n int, source, laggard string) error {
-	digest := `select count(*)::text || ' ' || sum(hashtextextended(r, 0))::text from ` + c.rowsOf(n)
-	var got [2]string
-	for i, node := range []string{source, laggard} {
-		var err error
-		got[i], err = localpg.Value[string](ctx, c.Mesh.Node(node), digest)
-		if err != nil {
-			return err
-		}
-	}
-	if got[0] != got[1] {
-		return fmt.Errorf("after ACE's repair %s has %s, and %s %s", source, got[0], laggard, got[1])
-	}
-	return nil
+	// ACE need not keep origins and timestamps.
+	return took, c.equal(ctx, n, "r", []string{source, laggard})
 }

@@ -3,10 +3,8 @@ package main
 import (
 	"errors"
 	"fmt"
-	"math"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"healer/internal/bench/bench"
 	"healer/internal/bench/figures"
@@ -14,7 +12,7 @@ import (
 )
 
 func (o options) setting() figures.Setting {
-	return figures.Setting{RTT: milliseconds(o.rtt), Touched: o.touched}
+	return figures.Setting{RTT: bench.Milliseconds(o.rtt), Touched: o.touched}
 }
 
 // file adds the setting to the name of a file, so that each setting has its own.
@@ -22,7 +20,7 @@ func (o options) file(path string) string {
 	ext := filepath.Ext(path)
 	name := strings.TrimSuffix(path, ext)
 	if o.rtt > 0 {
-		name += fmt.Sprintf("-%gms", milliseconds(o.rtt))
+		name += fmt.Sprintf("-%gms", bench.Milliseconds(o.rtt))
 	}
 	if o.touched > 1 {
 		name += fmt.Sprintf("-%dtables", o.touched)
@@ -38,9 +36,9 @@ func summarize(rounds []round, o options) figures.Healing {
 			continue
 		}
 		r.ConvergedRuns++
-		r.Totals = append(r.Totals, milliseconds(x.total))
+		r.Totals = append(r.Totals, bench.Milliseconds(x.total))
 		for _, n := range figures.Phases() {
-			phases[n] = append(phases[n], milliseconds(x.phases[n]))
+			phases[n] = append(phases[n], bench.Milliseconds(x.phases[n]))
 		}
 	}
 	r.Converged = r.ConvergedRuns == r.Runs
@@ -49,11 +47,6 @@ func summarize(rounds []round, o options) figures.Healing {
 		r.Phases[n] = figures.Spread{P50: plot.Percentile(all, 50), P99: plot.Percentile(all, 99)}
 	}
 	return r
-}
-
-// milliseconds rounds to one decimal.
-func milliseconds(d time.Duration) float64 {
-	return math.Round(float64(d)/float64(time.Millisecond)*10) / 10
 }
 
 // failed returns an error when a run did not converge.

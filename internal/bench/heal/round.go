@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"healer/events"
+	"healer/internal/bench/bench"
 	"healer/internal/bench/figures"
 	"healer/internal/lab/localpg"
 )
@@ -49,12 +50,7 @@ func (c *cluster) round(ctx context.Context, n int) (round, error) {
 	if c.opts.kill != "" {
 		r.lost = c.opts.kill
 	}
-	var survivors []string
-	for _, s := range names {
-		if s != r.lost {
-			survivors = append(survivors, s)
-		}
-	}
+	survivors := bench.Others(names, r.lost)
 	// Each survivor is the laggard in its turn.
 	laggard := survivors[(n/len(names))%len(survivors)]
 	transactions := (c.opts.rows + rowsPerTransaction - 1) / rowsPerTransaction
@@ -76,7 +72,7 @@ func (c *cluster) round(ctx context.Context, n int) (round, error) {
 	if r.carried != int64(transactions) {
 		return r, fmt.Errorf("%d transactions were applied, not %d", r.carried, transactions)
 	}
-	if err := c.equal(ctx, n, survivors); err != nil {
+	if err := c.equal(ctx, n, "r || pg_xact_commit_timestamp(xmin)::text", survivors); err != nil {
 		return r, err
 	}
 	r.converged = true
@@ -100,13 +96,7 @@ func (c *cluster) gap(ctx context.Context, n int, lost, laggard string, transact
 	if _, err := c.Mesh.Node(lost).Exec(ctx, sql); err != nil {
 		return err
 	}
-	var have []string
-	for _, s := range c.Mesh.Names() {
-		if s != laggard {
-			have = append(have, s)
-		}
-	}
-	if err := c.Mesh.WaitCaughtUp(ctx, have...); err != nil {
+	if err := c.Mesh.WaitCaughtUp(ctx, bench.Others(c.Mesh.Names(), laggard)...); err != nil {
 		return err
 	}
 	got, err := localpg.Value[int64](ctx, c.Mesh.Node(laggard), `select count(*) from `+c.rowsOf(n))
@@ -152,9 +142,9 @@ func (c *cluster) watch(ctx context.Context, r *round, killed time.Time) error {
 	return nil
 }
 
-// equal compares the run's rows on the survivors.
-func (c *cluster) equal(ctx context.Context, n int, survivors []string) error {
-	digest := `select count(*)::text || ' ' || coalesce(sum(hashtextextended(r || pg_xact_commit_timestamp(xmin)::text, 0)), 0)::text from ` + c.rowsOf(n)
+// equal compares an expression over rowsOf(n) on the survivors.
+func (c *cluster) equal(ctx context.Context, n int, expr string, survivors []string) error {
+	digest := `select count(*) || ' ' || coalesce(sum(hashtextextended(` + expr + `, 0)), 0) from ` + c.rowsOf(n)
 	var errs []error
 	var want string
 	for i, s := range survivors {

@@ -39,8 +39,10 @@ func timeChanges(ctx context.Context, c *localcluster.Cluster, changes int, out 
 			return err
 		}
 		began := time.Now()
-		if err := awaitAll(ctx, mesh, fmt.Sprintf(kind.arrived, i)); err != nil {
-			return fmt.Errorf("new %s: %w", kind.name, err)
+		for _, s := range mesh.Nodes() {
+			if err := await(ctx, s, fmt.Sprintf(kind.arrived, i)); err != nil {
+				return fmt.Errorf("new %s: %w", kind.name, err)
+			}
 		}
 		took := time.Since(began)
 		after, err := read(ctx, mesh, c.Agents())
@@ -56,17 +58,8 @@ func timeChanges(ctx context.Context, c *localcluster.Cluster, changes int, out 
 	return nil
 }
 
-// awaitAll waits until a query returns true on every node.
-func awaitAll(ctx context.Context, mesh *localpg.Mesh, sql string) error {
-	for _, s := range mesh.Nodes() {
-		if err := await(ctx, s, sql); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// await asks in one session: a new one for each question would take the processors from what is measured.
+// await waits until a query returns true. It asks in one session: a new one for each question would take the
+// processors from what is measured.
 func await(ctx context.Context, s *localpg.Server, sql string) error {
 	conn, err := s.Connect(ctx)
 	if err != nil {

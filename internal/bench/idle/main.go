@@ -9,8 +9,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"strconv"
-	"strings"
 	"time"
 
 	"healer/internal/bench/bench"
@@ -49,9 +47,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 }
 
 func parse(args []string) (o options, err error) {
-	nodes := ""
 	flags := flag.NewFlagSet("idle", flag.ContinueOnError)
-	flags.StringVar(&nodes, "nodes", "3,5", "sizes of the clusters, with commas")
+	nodes := flags.String("nodes", "3,5", "sizes of the clusters, with commas")
 	flags.DurationVar(&o.length, "for", time.Minute, "how long each cluster is measured, without agents and with them")
 	flags.DurationVar(&o.rest, "settle", 20*time.Second, "how long agents run before they are measured")
 	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version; 0: the newest there is")
@@ -64,12 +61,6 @@ func parse(args []string) (o options, err error) {
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
-	for n := range strings.SplitSeq(nodes, ",") {
-		size, err := strconv.Atoi(n)
-		if err != nil || size < 2 {
-			return o, fmt.Errorf("-nodes %s: give numbers of at least 2, with commas", nodes)
-		}
-		o.nodes = append(o.nodes, size)
-	}
-	return o, nil
+	o.nodes, err = bench.Numbers("nodes", *nodes, 2)
+	return o, err
 }

@@ -10,7 +10,6 @@ type workload struct {
 	name string
 	// target is the ratio to reach.
 	target float64
-	schema string
 	// seed inserts the rows that all nodes had before the gap; empty means an empty
 	// table.
 	seed string
@@ -25,14 +24,14 @@ const plainTable = `create table t (id int primary key, v int not null, note tex
 func workloads() []workload {
 	return []workload{
 		{
-			name: "200,000 transactions of 1 insert", target: 1, n: 200_000, schema: plainTable,
+			name: "200,000 transactions of 1 insert", target: 1, n: 200_000,
 			gap: func(n int) string {
 				return loop(n, `insert into t values (i, i, 'row ' || i); commit;`)
 			},
 		},
 		{
 			// In turns: new rows, and updates and deletes of the seed's rows.
-			name: "50,000 transactions of 10 mixed changes", target: 2, n: 50_000, schema: plainTable,
+			name: "50,000 transactions of 10 mixed changes", target: 2, n: 50_000,
 			seed: `insert into t select i, i, 'seed ' || i from generate_series(1, 300000) i`,
 			gap: func(n int) string {
 				return loop(n, `
@@ -50,19 +49,17 @@ func workloads() []workload {
 			},
 		},
 		{
-			name: "1,000 transactions of 1,000 inserts", target: 4, n: 1000, schema: plainTable,
+			name: "1,000 transactions of 1,000 inserts", target: 4, n: 1000,
 			gap: func(n int) string {
 				return loop(n, `insert into t select j, i, 'row ' || j from generate_series(i * 1000, i * 1000 + 999) j; commit;`)
 			},
 		},
 		{
-			name: "1 transaction of 1,000,000 inserts", target: 4, n: 1_000_000, schema: plainTable,
-			gap: func(n int) string {
-				return fmt.Sprintf(`insert into t select i, i, 'row ' || i from generate_series(1, %d) i`, n)
-			},
+			name: "1 transaction of 1,000,000 inserts", target: 4, n: 1_000_000,
+			gap: oneInsert,
 		},
 		{
-			name: "1 transaction of 500,000 updates, then 500,000 deletes", target: 2, n: 500_000, schema: plainTable,
+			name: "1 transaction of 500,000 updates, then 500,000 deletes", target: 2, n: 500_000,
 			seed: `insert into t select i, i, 'seed ' || i from generate_series(1, 1000000) i`,
 			gap: func(n int) string {
 				return fmt.Sprintf(`begin; update t set v = v + 1, note = 'changed' where id <= %d;
@@ -70,6 +67,10 @@ func workloads() []workload {
 			},
 		},
 	}
+}
+
+func oneInsert(n int) string {
+	return fmt.Sprintf(`insert into t select i, i, 'row ' || i from generate_series(1, %d) i`, n)
 }
 
 // loop returns a DO block that repeats SQL, with i from 1 to n.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -67,7 +68,7 @@ func newCluster(ctx context.Context, w workload, scale float64) (_ *cluster, err
 		if err != nil {
 			return nil, err
 		}
-		if err := exec(ctx, *s.into, w.schema+`; create table begun (id int primary key)`); err != nil {
+		if err := exec(ctx, *s.into, plainTable+`; create table begun (id int primary key)`); err != nil {
 			return nil, err
 		}
 	}
@@ -129,9 +130,7 @@ func (c *cluster) mark(ctx context.Context) (err error) {
 		return err
 	}
 	for _, s := range []*localpg.Server{c.source, c.laggard} {
-		if err := await(ctx, func() (bool, error) {
-			return localpg.Value[bool](ctx, s, `select exists (select from begun)`)
-		}); err != nil {
+		if err := awaitTrue(ctx, s, `select exists (select from begun)`); err != nil {
 			return err
 		}
 	}
@@ -164,9 +163,7 @@ func (c *cluster) fence(ctx context.Context) error {
 	if err := exec(ctx, c.lost, `set synchronous_commit = on; insert into begun values (2)`); err != nil {
 		return err
 	}
-	if err := await(ctx, func() (bool, error) {
-		return localpg.Value[bool](ctx, c.source, `select exists (select from begun where id = 2)`)
-	}); err != nil {
+	if err := awaitTrue(ctx, c.source, `select exists (select from begun where id = 2)`); err != nil {
 		return err
 	}
 	if err := c.disable(ctx, c.source); err != nil {
@@ -192,9 +189,7 @@ func (c *cluster) disable(ctx context.Context, s *localpg.Server) error {
 	if err := exec(ctx, s, `alter subscription `+subscription+` disable`); err != nil {
 		return err
 	}
-	return await(ctx, func() (bool, error) {
-		return localpg.Value[bool](ctx, s, `select not exists (select from pg_stat_subscription where pid is not null)`)
-	})
+	return awaitTrue(ctx, s, `select not exists (select from pg_stat_subscription where pid is not null)`)
 }
 
 // reset returns the laggard to the beginning of the gap: its rows, as the lost node wrote
@@ -234,9 +229,7 @@ func (c *cluster) heal(ctx context.Context, spill string) (time.Duration, apply.
 	begin := time.Now()
 	report, err := c.replay(ctx, clone, spill)
 	took := time.Since(begin)
-	return took, report, errors.Join(err, await(ctx, func() (bool, error) {
-		return exec(ctx, c.source, `select pg_drop_replication_slot('`+clone+`')`) == nil, nil
-	}))
+	return took, report, errors.Join(err, dropSlot(ctx, c.source, clone))
 }
 
 func (c *cluster) replay(ctx context.Context, clone, spill string) (report apply.Report, err error) {
@@ -313,9 +306,7 @@ func (c *cluster) resume(ctx context.Context) (time.Duration, error) {
 	if err := c.disable(ctx, c.laggard); err != nil {
 		return 0, err
 	}
-	return took, await(ctx, func() (bool, error) {
-		return exec(ctx, c.lost, `select pg_drop_replication_slot('`+slot+`')`) == nil, nil
-	})
+	return took, dropSlot(ctx, c.lost, slot)
 }
 
 // check compares the laggard with the source, including commit timestamps.
@@ -338,14 +329,14 @@ func exec(ctx context.Context, s *localpg.Server, sql string) error {
 	return err
 }
 
-// execEach runs statements one by one in one session.
+// execEach runs statements one by one in one session. They have no semicolon in their constants.
 func execEach(ctx context.Context, s *localpg.Server, sql string) error {
 	conn, err := s.Connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close(ctx) }()
-	for _, one := range statements(sql) {
+	for one := range strings.SplitSeq(sql, ";") {
 		if _, err := conn.Exec(ctx, one, pgx.QueryExecModeSimpleProtocol); err != nil {
 			return fmt.Errorf("%s: %w", one, err)
 		}
@@ -363,6 +354,16 @@ func progress(ctx context.Context, s *localpg.Server, origin string, flush bool)
 		return 0, err
 	}
 	return topology.ParseLSN(text)
+}
+
+// dropSlot tries until the slot's reader has gone.
+func dropSlot(ctx context.Context, s *localpg.Server, slot string) error {
+	sql := `select pg_drop_replication_slot('` + slot + `')`
+	return await(ctx, func() (bool, error) { return exec(ctx, s, sql) == nil, nil })
+}
+
+func awaitTrue(ctx context.Context, s *localpg.Server, sql string) error {
+	return await(ctx, func() (bool, error) { return localpg.Value[bool](ctx, s, sql) })
 }
 
 // await checks every few milliseconds until the condition holds.

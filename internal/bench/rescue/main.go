@@ -139,15 +139,3 @@ func last(v []float64) float64 {
 	}
 	return v[len(v)-1]
 }
-
-// statements splits SQL that has no semicolon in its constants.
-func statements(sql string) []string {
-	var all []string
-	for _, s := range strings.Split(sql, ";") {
-		s = strings.TrimSpace(s)
-		if s != "" {
-			all = append(all, s)
-		}
-	}
-	return all
-}

@@ -14,13 +14,7 @@ import (
 // memory replays one transaction of five million rows, touched keys included, and prints
 // the peak of this process's resident memory.
 func memory(ctx context.Context, o options, out io.Writer) (err error) {
-	w := workload{
-		name: "memory", n: 5_000_000, schema: plainTable,
-		gap: func(n int) string {
-			return fmt.Sprintf(`insert into t select i, i, 'row ' || i from generate_series(1, %d) i`, n)
-		},
-	}
-	c, err := newCluster(ctx, w, o.scale)
+	c, err := newCluster(ctx, workload{n: 5_000_000, gap: oneInsert}, o.scale)
 	if err != nil {
 		return err
 	}
@@ -60,10 +54,7 @@ func peak(reset bool) (string, error) {
 // latency replays gaps of one transaction, and prints the time from the creation of the
 // slot's copy until the gap is durable; the connections are opened in that time.
 func latency(ctx context.Context, o options, out io.Writer) (err error) {
-	w := workload{
-		name: "latency", n: 1, schema: plainTable,
-		gap: func(int) string { return `insert into t values (1, 1, 'one')` },
-	}
+	w := workload{n: 1, gap: func(int) string { return `insert into t values (1, 1, 'one')` }}
 	c, err := newCluster(ctx, w, 1)
 	if err != nil {
 		return err

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"slices"
 
+	"healer/internal/bench/bench"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 )
@@ -59,11 +59,6 @@ func (c *cluster) buildOf(node string) build {
 	return older
 }
 
-// without returns all nodes but one.
-func (c *cluster) without(node string) []string {
-	return slices.DeleteFunc(c.Mesh.Names(), func(n string) bool { return n == node })
-}
-
 // set restarts the node's agent with that build, in the same directory.
 func (c *cluster) set(node string, b build) error {
 	program := c.opts.program(b)
@@ -82,7 +77,7 @@ func (c *cluster) loss(ctx context.Context, n int, lost string) error {
 	if err := c.await(ctx, c.Healthy); err != nil {
 		return err
 	}
-	survivors := c.without(lost)
+	survivors := bench.Others(c.Mesh.Names(), lost)
 	laggard := survivors[n%len(survivors)]
 	c.Mesh.Link(lost, laggard).Cut()
 	write := fmt.Sprintf(`insert into item select %d + i, %d, i from generate_series(1, %d) i`, n*10*rows, n, rows)

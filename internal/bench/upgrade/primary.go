@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"healer/api"
+	"healer/internal/bench/bench"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 )
@@ -160,7 +161,7 @@ func (p *primaryCluster) prepare(ctx context.Context, m move) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	others := p.without(primary)
+	others := bench.Others(p.Mesh.Names(), primary)
 	for i, node := range others {
 		if err := p.set(node, m.others[i]); err != nil {
 			return "", err
@@ -178,7 +179,7 @@ func (p *primaryCluster) prepare(ctx context.Context, m move) (string, error) {
 // failOver kills the primary while its preferred successor lacks acknowledged writes and a migration. The node returns only when
 // both survivors have them, and the client has worked on the new primary.
 func (p *primaryCluster) failOver(ctx context.Context, primary string) error {
-	survivors := p.without(primary)
+	survivors := bench.Others(p.Mesh.Names(), primary)
 	lagging := p.Mesh.Link(primary, survivors[0])
 	lagging.Cut()
 	if err := p.work(ctx); err != nil {
