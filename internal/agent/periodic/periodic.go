@@ -14,6 +14,7 @@ import (
 
 	"healer/internal/codes"
 	"healer/planner"
+	"healer/postgres"
 	"healer/topology"
 )
 
@@ -22,6 +23,8 @@ import (
 const (
 	minFailures = 3
 	patience    = time.Minute
+	// lockPatience applies to a job that waits for a table, which a migration may hold for that long.
+	lockPatience = time.Hour
 )
 
 var (
@@ -183,11 +186,13 @@ func (r *Runner) Note(job string, err error) {
 // extend adds a failure to a series. It logs the first one, and the one that the status begins to show.
 func (r *Runner) extend(was series, job string, err error) series {
 	s := series{since: cmp.Or(was.since, time.Now()), count: was.count + 1}
+	const lockNotAvailable = "55P03"
 	switch found, is := errors.AsType[Found](err); {
 	case is:
 		s = series{finding: topology.Finding(found)}
 	case s.count == 1:
 		r.Log.Warn("cannot "+job+"; will retry", "error", err)
+	case postgres.Is(err, postgres.CodeLocked, lockNotAvailable) && time.Since(s.since) < lockPatience:
 	case s.count >= minFailures && time.Since(s.since) >= patience:
 		why, hint := topology.Explained(err)
 		s.finding = codes.New("job_failing").

@@ -17,6 +17,7 @@ import (
 
 	"healer/planner"
 	"healer/postgres"
+	"healer/topology"
 )
 
 // rig runs jobs in fake time, on a mesh that is observed at 0.5 s, 10.5 s and so on.
@@ -62,11 +63,13 @@ func TestWhenJobsRun(t *testing.T) {
 		takes  time.Duration
 		want   []float64
 	}{
-		"by the clock":       {job: Job{Every: 12 * s, Retry: s}, want: []float64{12, 24}},
-		"off":                {job: Job{Every: s, Off: true}},
-		"each observation":   {job: Job{Observed: true}, want: []float64{0.5, 10.5, 20.5}},
-		"both":               {job: Job{Every: 12 * s, Observed: true}, want: []float64{0.5, 12.5, 24.5}},
-		"on a change":        {job: Job{Every: time.Hour, Observed: true, OnChange: changes}, want: []float64{0.5, 20.5}},
+		"by the clock":     {job: Job{Every: 12 * s, Retry: s}, want: []float64{12, 24}},
+		"off":              {job: Job{Every: s, Off: true}},
+		"each observation": {job: Job{Observed: true}, want: []float64{0.5, 10.5, 20.5}},
+		"both":             {job: Job{Every: 12 * s, Observed: true}, want: []float64{0.5, 12.5, 24.5}},
+		"on a change": {
+			job: Job{Every: time.Hour, Observed: true, OnChange: changes}, want: []float64{0.5, 20.5},
+		},
 		"once it is allowed": {job: Job{Every: time.Hour, Observed: true, When: late}, want: []float64{20.5}},
 		"failing":            {job: Job{Every: 20 * s, Retry: 4 * s}, result: io.EOF, want: []float64{20, 24, 28}},
 		"unsettled":          {job: Job{Every: 20 * s, Retry: 6 * s}, result: ErrUnsettled, want: []float64{20, 26}},
@@ -90,8 +93,8 @@ func TestWhenJobsRun(t *testing.T) {
 	}
 }
 
-// The job runs every 20 s. It fails (f), passes (p), is skipped (s), finds a problem (x) or is not allowed (n). After
-// each run the status has job_failing (J), the job's own finding (X), or none.
+// The job runs every 20 s. It fails (f), waits for a lock (l), passes (p), is skipped (s), finds a problem (x) or is
+// not allowed (n). After each run the status has job_failing (J), the job's own finding (X), or none.
 func TestWhatTheStatusShows(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -103,6 +106,7 @@ func TestWhatTheStatusShows(t *testing.T) {
 		{"fssffs", "....JJ", 2},
 		{"ffffnf", "...J..", 3},
 		{"xxsp", "XXX.", 1},
+		{strings.Repeat("l", 181), strings.Repeat(".", 180) + "J", 2},
 	} {
 		const every = 20
 		var r rig
@@ -123,7 +127,8 @@ func TestWhatTheStatusShows(t *testing.T) {
 			Name: "read", Every: every * time.Second,
 			When: func(w planner.World) bool { return result(w) != 'n' },
 			Run: func(_ context.Context, w planner.World) error {
-				return map[byte]error{'f': io.EOF, 's': ErrSkipped, 'x': Found{Code: "agent_disk"}}[result(w)]
+				locked := &topology.Fault{Code: postgres.CodeLocked, Err: io.EOF}
+				return map[byte]error{'f': io.EOF, 'l': locked, 's': ErrSkipped, 'x': Found{Code: "agent_disk"}}[result(w)]
 			},
 		})
 		if got != c.want || strings.Count(r.log.String(), "\n") != c.logged {

@@ -1,6 +1,7 @@
 package upkeep
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -85,7 +86,7 @@ func (p *Publications) Keep(ctx context.Context, w planner.World) error {
 	if due && !p.ReadOnly {
 		p.updateErr = p.update(ctx)
 	}
-	return errors.Join(p.readErr, p.updateErr)
+	return cmp.Or(p.updateErr, p.readErr)
 }
 
 func (p *Publications) update(ctx context.Context) error {
