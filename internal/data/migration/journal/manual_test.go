@@ -128,16 +128,22 @@ func TestEmergencySwitch(t *testing.T) {
 
 func TestEmergencySwitchOnAReadOnlyNode(t *testing.T) {
 	pgtest.Exhaustive(t)
+	pgtest.NeedsMajors(t, 18)
 	t.Parallel()
 	l := plainRoles(t, "app")
 	l.Everywhere("SELECT pg_replication_origin_create('healer:readonly:app:'); SELECT healer_ddl.fit_login_trigger()")
 	admin := l.session("n2", "postgres").PgConn()
 	l.Must(admin.Exec(t.Context(), emergencySwitch(t)).Close())
+	l.expect("n2", `healer_ddl.login_state() @> '{"wanted": true, "enabled": true}'`, "true")
+	for line := range strings.Lines(manual(t, "apply.\n\n```sql\n", "```")) {
+		l.Must(admin.Exec(t.Context(), line).Close())
+	}
+	l.expect("n2", `pg_read_file('postgresql.auto.conf') ~ 'read_only = .on.'`, "true")
 	l.expect("n2", `healer_ddl.login_state() @> '{"wanted": false, "enabled": false}'`, "true")
 	l.migrate("CREATE TABLE applied AS SELECT 1 AS n")
 	l.expect("n2", "TABLE applied", "1")
 
-	l.Must(admin.Exec(t.Context(), strings.Replace(emergencySwitch(t), "ARRAY[", "ARRAY['apply', ", 1)).Close())
+	l.Must(admin.Exec(t.Context(), strings.Replace(emergencySwitch(t), "ARRAY[", "ARRAY['apply', 'fill_row', ", 1)).Close())
 	l.migrate("CREATE VIEW discarded AS SELECT; INSERT INTO first VALUES (1)")
 	l.expect("n2", "SELECT to_regclass('discarded') IS NULL FROM first", "true")
 

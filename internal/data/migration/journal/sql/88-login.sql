@@ -75,6 +75,7 @@ $$;
 CREATE OR REPLACE FUNCTION healer_ddl.wants_login_trigger() RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
 	IF current_setting('event_triggers', true) IS DISTINCT FROM 'on' OR healer_ddl.switched_off()
+		AND NOT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = '_healer_ddl_login' AND evtenabled <> 'D')
 		OR NOT healer_ddl.switched() OR to_regclass('healer_ddl.permit') IS NULL THEN
 		RETURN false;
 	ELSIF NOT EXISTS (SELECT FROM pg_stat_get_wal_senders() w WHERE state IN ('catchup', 'streaming')
