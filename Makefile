@@ -8,10 +8,9 @@ SHELL       := bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-builtin-rules
 
-# What a release is called; a build that is of none says its commit.
-VERSION ?=
+VERSION ?= $(shell cat internal/build/VERSION)
 # The release whose exported names have to stay, and the one that `make test-upgrade` begins with.
-RELEASE ?= e9a54a2
+RELEASE ?= $(lastword $(shell tools/releases.sh))
 FROM    ?= $(RELEASE)
 # What `make demo` and `make test` pass on: make demo ARGS="--nodes 5",
 # make test PKG=./config/... ARGS="-run TestErrors -v".
@@ -288,7 +287,7 @@ lint: ## Check style, mistakes, and which package may import which
 
 # Programs are built on these names: what they find in the release has to stay.
 .PHONY: api-check
-api-check: ## Compare the exported Go names with those of a release: RELEASE=<commit>
+api-check: ## Compare the exported Go names with those of a release: RELEASE=0.6
 	@dir=$$(mktemp -d)
 	trap 'rm -rf "$$dir"' EXIT
 	# As in make build, so that the packages which a release shares with the working tree are compiled already.
@@ -313,18 +312,16 @@ api-check: ## Compare the exported Go names with those of a release: RELEASE=<co
 fmt: ## Format the code
 	$(TOOL) gofumpt -w $$(git ls-files --cached --others --exclude-standard '*.go')
 
-# A build that is of no release is version 0.0.0 with its commit.
 .PHONY: dist
-dist: ## Make the release in dist/: archives, .deb and .rpm: VERSION=v1.2.3, ARCHS="amd64 arm64"
-	version=$${VERSION:-$(VERSION)}
-	deploy/package/dist.sh "$${version:-0.0.0+$$(git rev-parse --short HEAD)}" $(ARCHS)
+dist: ## Make the release in dist/: archives, .deb and .rpm: ARCHS="amd64 arm64"
+	deploy/package/dist.sh "$(VERSION)" $(ARCHS)
 
 .PHONY: test-dist
 test-dist: ## Make the release of the last commit twice, in two directories, and compare the bytes
 	deploy/package/test-dist.sh $(ARCHS)
 
 .PHONY: test-upgrade
-test-upgrade: postgres ## Upgrade a cluster one agent at a time and lose a node at each step: FROM=<commit>, ARGS="-only primary"
+test-upgrade: postgres ## Upgrade a cluster one agent at a time and lose a node at each step: FROM=0.6, ARGS="-only primary"
 	deploy/package/test-upgrade.sh "$(FROM)" $(ARGS)
 
 .PHONY: test-deb

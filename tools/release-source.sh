@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Puts the source of an earlier commit into a directory, ready to be built.
 #
-#	tools/release-source.sh COMMIT DIR
+#	tools/release-source.sh RELEASE|COMMIT DIR
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -9,8 +9,9 @@ cd "$(dirname "$0")/.."
 # version changes, and no line of their code.
 renewed=(github.com/jackc/pglogrepl)
 
-commit=$(git rev-parse --verify --quiet "${1:?the commit, such as v1.2.2}^{commit}") || {
-	echo "this clone has no commit $1: git fetch --unshallow" >&2
+commit=$(tools/releases.sh "${1:?a release, such as 0.6, or a commit}")
+commit=$(git rev-parse --verify --quiet "$commit^{commit}") || {
+	echo "this clone has no release or commit $1: see docs/upgrades.md, or git fetch --unshallow" >&2
 	exit 1
 }
 dir=${2:?the directory for its source}

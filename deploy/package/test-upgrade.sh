@@ -2,14 +2,14 @@
 # Upgrades a real cluster on this machine, one agent at a time, from the build of an older
 # commit to that of the working tree, and loses a node at each step.
 #
-#	deploy/package/test-upgrade.sh COMMIT [-only mesh|primary]
+#	deploy/package/test-upgrade.sh RELEASE|COMMIT [-only mesh|primary]
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-tools/release-source.sh "${1:?the commit to upgrade from, such as v1.2.2}" "$work/src"
-from=$(git rev-parse "$1^{commit}")
+tools/release-source.sh "${1:?the release or commit to upgrade from, such as 0.6}" "$work/src"
+from=$(git rev-parse "$(tools/releases.sh "$1")^{commit}")
 shift
 if ! grep -rqw ddl_triggers "$work/src/config"; then
 	echo "test-upgrade: ${from:0:7} has no event triggers, so the cluster with a primary is left out"

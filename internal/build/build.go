@@ -3,13 +3,18 @@ package build
 
 import (
 	"cmp"
+	_ "embed"
 	"runtime"
 	"runtime/debug"
+	"strings"
 )
+
+//go:embed VERSION
+var release string
 
 // Info describes a binary.
 type Info struct {
-	// Version is the release, such as v1.2.3; "devel" for any other build.
+	// Version is the release, such as v1.2.3.
 	Version string `json:"version"`
 	// Revision is the commit; empty if the build was not made in a checkout. Modified is true if
 	// that had uncommitted changes.
@@ -20,20 +25,17 @@ type Info struct {
 	Platform string `json:"platform"`
 }
 
-// Read describes this binary. A version set by the linker takes precedence over the toolchain's.
+// Read describes this binary. A version set by the linker takes precedence over the file VERSION.
 func Read(stamped string) Info {
 	info := Info{Version: stamped, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	if b, ok := debug.ReadBuildInfo(); ok {
 		info.fill(b)
 	}
-	info.Version = cmp.Or(info.Version, "devel")
+	info.Version = cmp.Or(info.Version, strings.TrimSpace(release))
 	return info
 }
 
 func (i *Info) fill(b *debug.BuildInfo) {
-	if v := b.Main.Version; i.Version == "" && v != "(devel)" {
-		i.Version = v
-	}
 	for _, s := range b.Settings {
 		switch s.Key {
 		case "vcs.revision":

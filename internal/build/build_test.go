@@ -1,6 +1,7 @@
 package build
 
 import (
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"testing"
@@ -21,7 +22,7 @@ func TestFill(t *testing.T) {
 	}
 	for _, tc := range []struct{ name, stamped, recorded, version string }{
 		{"stamped", "v1.2.3", "v0.0.1", "v1.2.3"},
-		{"recorded", "", "v0.0.1", "v0.0.1"},
+		{"made up by the toolchain", "", "v0.0.0-20270101000000-0123456789ab", ""},
 		{"neither", "", "(devel)", ""},
 	} {
 		i := Info{Version: tc.stamped}
@@ -50,7 +51,7 @@ func TestRead(t *testing.T) {
 	if i := Read("v9"); i.Version != "v9" || i.Go != runtime.Version() || i.Platform != runtime.GOOS+"/"+runtime.GOARCH {
 		t.Errorf("got %+v", i)
 	}
-	if i := Read(""); i.Version == "" {
-		t.Error("a build without a version says nothing")
+	if i := Read(""); !regexp.MustCompile(`^v\d+\.\d+\.\d+$`).MatchString(i.Version) {
+		t.Errorf("a plain build calls itself %q", i.Version)
 	}
 }

@@ -192,7 +192,7 @@ func (p *primaryCluster) failOver(ctx context.Context, primary string) error {
 	if err := p.Mesh.Heal(); err != nil {
 		return err
 	}
-	// Agents of fa2c1e8 let clients in before the lagging node confirms commits. A migration would then wait for that node, while
+	// Agents of 0.5 let clients in before the lagging node confirms commits. A migration would then wait for that node, while
 	// its locks hold up that node's recovery.
 	if err := p.await(ctx, p.client.progress()); err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 	"healer/topology"
 )
 
-// TestEarlierStore reads two segments that the Writer of e9a54a2 has written. Beside three commits, of which the last
+// TestEarlierStore reads two segments that the Writer of 0.6 has written. Beside three commits, of which the last
 // was streamed, they have a rolled-back subtransaction, an aborted stream and an unfinished one.
 func TestEarlierStore(t *testing.T) {
 	t.Parallel()
