@@ -42,8 +42,9 @@ type Facts struct {
 	recordingDue time.Time
 
 	// unreceivedAgain is when to read unreceived again even if no catalog has changed. It is zero if the last check
-	// found no problem. Only ReadUnreceived uses it.
+	// found no problem. Only ReadUnreceived uses these.
 	unreceivedAgain time.Time
+	unreceivedErr   error
 }
 
 // Of returns the input for the health checks. A missing subscription is tolerated for a moment, because it may just
@@ -126,10 +127,11 @@ func (f *Facts) MissTablesOf(provider string, subscribers []string) bool {
 func (f *Facts) ReadUnreceived(ctx context.Context, obs topology.Observation, changed bool) error {
 	began := time.Now()
 	if !changed && (f.unreceivedAgain.IsZero() || began.Before(f.unreceivedAgain)) {
-		return periodic.ErrSkipped
+		return f.unreceivedErr
 	}
 	found, err := subtables.ReadUnreceived(ctx, f.Survey.Engine, obs.Nodes)
 	f.unreceivedAgain = time.Time{}
+	f.unreceivedErr = err
 	if err != nil || len(found) > 0 {
 		f.unreceivedAgain = began.Add(RecheckFactor * time.Since(began))
 	}

@@ -49,9 +49,8 @@ func (v *View) Steady() bool { return v.steady.Load() }
 
 // Observation returns the last observation.
 func (v *View) Observation() topology.Observation {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.obs
+	obs, _ := v.Latest()
+	return obs
 }
 
 // Latest returns the last observation and its time.

@@ -119,13 +119,9 @@ func (ord *Orders) Cancelled(node string) bool { return len(ord.Cancellations(no
 
 // Cancellations returns the orders that cancel the node's recovery.
 func (ord *Orders) Cancellations(node string) []control.Entry {
-	var out []control.Entry
-	for _, e := range ord.Control.Active(time.Now()) {
-		if e.Kind == control.Cancellation && control.PlanOf(e.Subject).Node == node {
-			out = append(out, e)
-		}
-	}
-	return out
+	return slices.DeleteFunc(ord.Control.Active(time.Now()), func(e control.Entry) bool {
+		return e.Kind != control.Cancellation || control.PlanOf(e.Subject).Node != node
+	})
 }
 
 // EndCancellations ends the cancellations for nodes that are back in the mesh, so that they do not apply to the next

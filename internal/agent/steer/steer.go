@@ -136,7 +136,8 @@ func (c *Controller) approve(r api.SteerRequest, now time.Time) (commandResult, 
 }
 
 func (c *Controller) cancel(r api.SteerRequest, _ time.Time) (commandResult, error) {
-	var node, kind, answer string
+	var node, kind string
+	answer := "nothing is running now"
 	if past := c.lastRun(r.Recovery); past != nil {
 		node = past.Node
 		kind = past.Kind
@@ -166,9 +167,6 @@ func (c *Controller) cancel(r api.SteerRequest, _ time.Time) (commandResult, err
 	}
 	if node == "" {
 		return commandResult{}, unknownRecovery(r.Recovery)
-	}
-	if answer == "" {
-		answer = "nothing is running now"
 	}
 	return commandResult{
 		[]control.Entry{{Kind: control.Cancellation, Subject: control.Plan{Node: node, ID: r.Recovery}.Subject()}},

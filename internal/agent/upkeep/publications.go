@@ -3,7 +3,6 @@ package upkeep
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"maps"
 	"sync/atomic"
@@ -11,7 +10,6 @@ import (
 
 	"healer/internal/agent/facts"
 	"healer/internal/agent/memory"
-	"healer/internal/agent/periodic"
 	"healer/planner"
 	"healer/postgres/engine"
 	"healer/topology"
@@ -60,8 +58,8 @@ type Publications struct {
 
 	last    publicationCheck
 	changes atomic.Int64
-	// These are the results of the last attempts.
-	readErr, updateErr error
+	// updateErr stands until the next attempt.
+	updateErr error
 }
 
 // CatalogChanges counts how often the catalogs were found to have changed.
@@ -80,13 +78,11 @@ func (p *Publications) Keep(ctx context.Context, w planner.World) error {
 	if !maps.Equal(before, p.last.changes) {
 		p.changes.Add(1)
 	}
-	if err := p.Facts.ReadUnreceived(ctx, w.Observation, due); !errors.Is(err, periodic.ErrSkipped) {
-		p.readErr = err
-	}
+	readErr := p.Facts.ReadUnreceived(ctx, w.Observation, due)
 	if due && !p.ReadOnly {
 		p.updateErr = p.update(ctx)
 	}
-	return cmp.Or(p.updateErr, p.readErr)
+	return cmp.Or(p.updateErr, readErr)
 }
 
 func (p *Publications) update(ctx context.Context) error {
