@@ -28,12 +28,13 @@ type Copy struct {
 // Copies lists the unfinished initial copies of one subscription.
 type Copies struct {
 	Tables []Copy
-	// Failures is the subscription's sync_error_count: how many copies have ended with an error so far.
+	// Failures is how many copies have ended with an error so far. PostgreSQL 19 has renamed that counter.
 	Failures int64
 }
 
 const copiesSQL = `SELECT n.nspname, c.relname, coalesce(w.pid, 0), coalesce(p.bytes_processed, 0), coalesce(w.received_lsn - '0/0', 0),
-	(SELECT coalesce(sum(sync_error_count), 0) FROM pg_stat_subscription_stats WHERE subid = $1)
+	(SELECT coalesce(sum(coalesce(j -> 'sync_table_error_count', j -> 'sync_error_count')::bigint), 0)
+		FROM pg_stat_subscription_stats s, to_jsonb(s) j WHERE subid = $1)
 FROM pg_subscription_rel r JOIN pg_class c ON c.oid = r.srrelid JOIN pg_namespace n ON n.oid = c.relnamespace
 LEFT JOIN pg_stat_subscription w ON w.subid = r.srsubid AND w.relid = r.srrelid LEFT JOIN pg_stat_progress_copy p ON p.pid = w.pid
 WHERE r.srsubid = $1 AND r.srsubstate NOT IN ('r', 's') AND c.relkind <> 'S' ORDER BY 1, 2`

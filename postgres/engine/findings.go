@@ -18,7 +18,7 @@ const fnOriginStatus = "pg_show_replication_origin_status()"
 func settingNames() []string {
 	return []string{
 		"wal_level", "track_commit_timestamp", "max_slot_wal_keep_size", "idle_replication_slot_timeout",
-		"max_replication_slots", "max_active_replication_origins", "max_wal_senders",
+		"max_replication_slots", "max_active_replication_origins", "max_wal_senders", "effective_wal_level",
 	}
 }
 
@@ -44,7 +44,9 @@ func settings(b base) []topology.Finding {
 		out = append(out, codes.New(name).Unready(blocking).Remedyf("ALTER SYSTEM SET %s = '%s'", name, value).
 			Findingf("%s is %s: %s", name, got, why))
 	}
-	want("wal_level", "logical", true, "the WAL cannot be decoded (a restart is needed to change it)")
+	if b.Settings["effective_wal_level"] != "logical" { // from PostgreSQL 19 on, a logical slot raises it
+		want("wal_level", "logical", true, "the WAL cannot be decoded (a restart is needed to change it)")
+	}
 	want("track_commit_timestamp", "on", true, "conflicts cannot be resolved without commit timestamps (a restart is needed to change it)")
 	want("max_slot_wal_keep_size", "-1", false, "PostgreSQL may remove WAL that a recovery slot retains for a recovery")
 	want("idle_replication_slot_timeout", "0", false, "PostgreSQL would invalidate Healer's recovery slots, which are normally idle")

@@ -75,10 +75,14 @@ func (r *filling) firstOwner(ctx context.Context) (string, error) {
 	return owner, nil
 }
 
-// definitionsSQL has, by name, the statements that create the publications $1.
+// definitionsSQL has, by name, the statements that create the publications $1. The tables that are listed for a
+// publication of all tables are its exceptions, from PostgreSQL 19 on.
 const definitionsSQL = `SELECT coalesce(jsonb_object_agg(pubname, format(
 	'CREATE PUBLICATION %1$I%2$s WITH (publish = %3$L, publish_via_partition_root = %4$s%5$s); ALTER PUBLICATION %1$I OWNER TO %6$s', pubname,
-	' FOR ' || CASE WHEN puballtables THEN 'ALL TABLES' ELSE (SELECT string_agg(what, ', ' ORDER BY what) FROM (
+	' FOR ' || CASE WHEN puballtables THEN concat(sequences || ', ', 'ALL TABLES',
+		(SELECT ' EXCEPT (' || string_agg('TABLE ONLY ' || prrelid::regclass, ', ' ORDER BY prrelid) || ')'
+			FROM pg_publication_rel WHERE prpubid = p.oid))
+	WHEN sequences IS NOT NULL THEN sequences ELSE (SELECT string_agg(what, ', ' ORDER BY what) FROM (
 		SELECT concat('TABLE ONLY ', prrelid::regclass,
 			(SELECT ' (' || string_agg(quote_ident(attname), ', ') || ')' FROM pg_attribute WHERE attrelid = prrelid AND attnum = ANY (prattrs)),
 			' WHERE (' || pg_get_expr(prqual, prrelid) || ')')
@@ -87,7 +91,8 @@ const definitionsSQL = `SELECT coalesce(jsonb_object_agg(pubname, format(
 	concat_ws(', ', CASE WHEN pubinsert THEN 'insert' END, CASE WHEN pubupdate THEN 'update' END,
 		CASE WHEN pubdelete THEN 'delete' END, CASE WHEN pubtruncate THEN 'truncate' END), pubviaroot::text,
 	CASE WHEN to_jsonb(p) ->> 'pubgencols' = 's' THEN ', publish_generated_columns = stored' END, pubowner::regrole)), '{}')
-	FROM pg_publication p WHERE pubname = ANY ($1)`
+	FROM pg_publication p LEFT JOIN (SELECT 'ALL SEQUENCES') s(sequences) ON to_jsonb(p) -> 'puballsequences' = 'true'
+	WHERE pubname = ANY ($1)`
 
 // planPublications finds the replicated tables, and the publications that the source and the node lack.
 func (r *filling) planPublications(ctx context.Context) (err error) {
