@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"healer/internal/codes"
+	"healer/internal/data/migration/catalog"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
@@ -187,12 +188,13 @@ func (r *Runner) Note(job string, err error) {
 func (r *Runner) extend(was series, job string, err error) series {
 	s := series{since: cmp.Or(was.since, time.Now()), count: was.count + 1}
 	const lockNotAvailable = "55P03"
+	locked := errors.Is(err, catalog.ErrBusy) || postgres.Is(err, postgres.CodeLocked, lockNotAvailable)
 	switch found, is := errors.AsType[Found](err); {
 	case is:
 		s = series{finding: topology.Finding(found)}
 	case s.count == 1:
 		r.Log.Warn("cannot "+job+"; will retry", "error", err)
-	case postgres.Is(err, postgres.CodeLocked, lockNotAvailable) && time.Since(s.since) < lockPatience:
+	case locked && time.Since(s.since) < lockPatience:
 	case s.count >= minFailures && time.Since(s.since) >= patience:
 		why, hint := topology.Explained(err)
 		s.finding = codes.New("job_failing").

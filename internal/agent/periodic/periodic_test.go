@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"healer/internal/data/migration/catalog"
 	"healer/planner"
 	"healer/postgres"
 	"healer/topology"
@@ -93,8 +94,8 @@ func TestWhenJobsRun(t *testing.T) {
 	}
 }
 
-// The job runs every 20 s. It fails (f), waits for a lock (l), passes (p), is skipped (s), finds a problem (x) or is
-// not allowed (n). After each run the status has job_failing (J), the job's own finding (X), or none.
+// The job runs every 20 s. It fails (f), waits for a lock (l) or for DDL (b), passes (p), is skipped (s), finds a
+// problem (x) or is not allowed (n). After each run the status has job_failing (J), the job's own finding (X), or none.
 func TestWhatTheStatusShows(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -105,6 +106,7 @@ func TestWhatTheStatusShows(t *testing.T) {
 		{"fffpff", "......", 2},
 		{"fssffs", "....JJ", 2},
 		{"ffffnf", "...J..", 3},
+		{"bbbbb", ".....", 1},
 		{"xxsp", "XXX.", 1},
 		{strings.Repeat("l", 181), strings.Repeat(".", 180) + "J", 2},
 	} {
@@ -128,7 +130,9 @@ func TestWhatTheStatusShows(t *testing.T) {
 			When: func(w planner.World) bool { return result(w) != 'n' },
 			Run: func(_ context.Context, w planner.World) error {
 				locked := &topology.Fault{Code: postgres.CodeLocked, Err: io.EOF}
-				return map[byte]error{'f': io.EOF, 'l': locked, 's': ErrSkipped, 'x': Found{Code: "agent_disk"}}[result(w)]
+				return map[byte]error{
+					'f': io.EOF, 'l': locked, 'b': catalog.ErrBusy, 's': ErrSkipped, 'x': Found{Code: "agent_disk"},
+				}[result(w)]
 			},
 		})
 		if got != c.want || strings.Count(r.log.String(), "\n") != c.logged {
