@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -45,6 +46,7 @@ func TestHeldRepairIsApprovedAndUndone(t *testing.T) {
 		}
 		return nil
 	}
+	c.allKnowOf(120)
 	for _, why := range []string{"in mode advise", "more than 25%"} {
 		id := c.heldFor(why)
 		c.Must(has("n1", 120))
@@ -60,6 +62,30 @@ func TestHeldRepairIsApprovedAndUndone(t *testing.T) {
 	c.says("note=precious", "repairs", "show", announced.Load().ID)
 	c.says("120 restored", "repairs", "undo", announced.Load().ID)
 	c.Must(has("n1", 120), has("n2", 120), has("n3", 120))
+}
+
+// allKnowOf waits until each agent has compared rows while it knew that so many differ. Agents learn of them from each
+// other one by one, and one that knew only a few would find their repair small.
+func (c *cluster) allKnowOf(rows int) {
+	c.Helper()
+	for _, agent := range c.Mesh.Names() {
+		var known time.Time
+		c.Eventually(agent+" knows the differing rows", func() error {
+			s, err := c.status(agent)
+			if err != nil {
+				return err
+			}
+			v := s.Verification
+			if v == nil || v.Differing != rows {
+				return fmt.Errorf("it says %v", s.Reasons)
+			}
+			known = cmp.Or(known, time.Now())
+			if v.Until.Before(known) {
+				return fmt.Errorf("it has compared rows up to %s", v.Until)
+			}
+			return nil
+		})
+	}
 }
 
 // heldFor returns the ID of the hold that all agents show.
