@@ -149,9 +149,21 @@ func (c *client) start(queries ...string) <-chan error {
 	return done
 }
 
-// sell has a client on each node read and then update its own row of each table. The result stops them, and checks
-// that none has had an error and that each node has each commit.
+// sell is write, and also checks that no apply worker has failed.
 func (l lab) sell(tables ...string) (stop func()) {
+	stopWriting := l.write(tables...)
+	return func() {
+		l.Helper()
+		stopWriting()
+		l.becomes(applyErrors, "0")
+	}
+}
+
+const applyErrors = "SELECT sum(apply_error_count) FROM pg_stat_subscription_stats"
+
+// write has a client on each node read and then update its own row of each table. The result stops them, and checks
+// that none has had an error and that each node has each commit.
+func (l lab) write(tables ...string) (stop func()) {
 	ctx, cancel := context.WithCancel(l.Context())
 	var running sync.WaitGroup
 	l.Cleanup(running.Wait)
@@ -182,7 +194,6 @@ func (l lab) sell(tables ...string) (stop func()) {
 		for _, table := range tables {
 			l.becomes("SELECT '[' || string_agg(sold::text, ' ' ORDER BY id) || ']' FROM "+table, fmt.Sprint(sold))
 		}
-		l.becomes("SELECT sum(apply_error_count) FROM pg_stat_subscription_stats", "0")
 		l.becomes(leftOver, "0")
 	}
 }

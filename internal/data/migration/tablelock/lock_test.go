@@ -16,13 +16,31 @@ func TestMigrationsBesideWritersLeaveNoLateRow(t *testing.T) {
 	l.Mesh.Link("n2", "n1").Delay(20 * time.Millisecond)
 	l.Mesh.Link("n3", "n2").Delay(30 * time.Millisecond)
 	l.Mesh.Link("n1", "n3").Delay(60 * time.Millisecond) // so n2's new rows get there before the migration
-	stop := l.sell("item", "other")
+	stop := l.write("item", "other")
 	l.client("n1").must(toCents, `ALTER TABLE item RENAME price TO cents; ALTER TABLE other DROP price`)
 	l.client("n2").must(`ALTER TABLE item ADD price int; UPDATE item SET price = cents + 1;
 		ALTER TABLE item ALTER price SET NOT NULL, DROP cents`)
+	l.CaughtUp()
+	l.becomes(applyErrors, "0")
+	// The first write under a new name may reach n3 too early, and is then applied again.
 	l.client("n1").must(`ALTER TABLE item RENAME TO product; CREATE VIEW item AS TABLE product`)
 	stop()
 	l.becomes(prices, "501")
+}
+
+func TestRowsOfARenamedTableWaitForItsMigration(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	m := l.client("n1").must("BEGIN", "ALTER TABLE item RENAME TO product")
+	l.Mesh.Link("n1", "n3").Cut()
+	m.must("COMMIT")
+	l.becomes("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'healer: waiting for n1'", "1", "n3")
+	l.client("n2").must("INSERT INTO product VALUES (4, 7)")
+	l.Must(l.Mesh.Heal())
+	l.CaughtUp()
+	l.becomes("SELECT count(*) FROM product", "4")
+	l.becomes(applyErrors+" WHERE subname ~ 'from_n2'", "0", "n3")
 }
 
 func TestWritersWaitAsOnOneServer(t *testing.T) {

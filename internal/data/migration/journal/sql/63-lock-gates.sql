@@ -76,11 +76,15 @@ BEGIN
 		CONTINUE WHEN NOT EXISTS (SELECT FROM healer_ddl.gates(pg_backend_pid()) WHERE kept OR taken);
 		EXECUTE format('LOCK ONLY %s IN %s EXCLUSIVE MODE', rel, CASE WHEN NOT readable THEN 'ACCESS' END);
 		-- This commits ahead of the clients, so their new rows overtake the migration nowhere, not even on a fenced node.
+		-- But LOCK lets go of a table that was renamed meanwhile, and then the first of them may be faster.
 		PERFORM healer_ddl.come_after(NULL) WHERE NOT readable;
 		EXIT;
 	END LOOP;
 	RETURN true;
-EXCEPTION WHEN query_canceled OR undefined_table OR invalid_schema_name OR deadlock_detected THEN
+EXCEPTION WHEN undefined_table OR invalid_schema_name THEN
+	PERFORM healer_ddl.come_after(NULL);
+	RETURN true;
+WHEN query_canceled OR deadlock_detected THEN
 	RETURN true;
 END $$;
 
