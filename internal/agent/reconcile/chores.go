@@ -19,82 +19,109 @@ import (
 const alterAgainAfter = time.Minute
 
 // startChore runs a chore in the background, where it delays no recovery, unless one with that name is running.
-func (s *Scheduler) startChore(name string, chore func()) {
+func (s *Scheduler) startChore(name string, run func()) {
 	if _, busy := s.busy.LoadOrStore(name, true); busy {
 		return
 	}
 	s.Go(func() {
 		defer s.busy.Delete(name)
-		chore()
+		run()
 	})
 }
 
-// doChores carries out the chores of a decision. If one fails, the planner asks for it again in the next pass of the
-// reconcile loop.
+// chore is a task without a plan. Its name completes the words "the agent cannot".
+type chore struct {
+	name       string
+	background bool
+	do         func() error
+}
+
+// doChores carries out the chores of a decision.
 func (s *Scheduler) doChores(ctx context.Context, w planner.World, d planner.Decision) {
 	s.Slots.do(ctx, w, d.Chores)
 	for _, r := range d.Chores.Resume {
 		s.resumeHalted(ctx, w, r, d.Notes.Resumes)
 	}
-	for _, name := range d.Chores.StopStreaming {
-		s.startChore("alter "+name, func() { s.stopStreaming(ctx, name) })
-	}
-	for _, crash := range d.Chores.Crashes {
-		s.noteCrash(ctx, crash)
-	}
-	for _, backlog := range d.Chores.Backlogs {
-		s.startChore("mark "+backlog.On+" "+backlog.Node, func() { s.markBacklog(ctx, backlog) })
-	}
-	for _, check := range d.Chores.Checks {
-		s.startChore(lossCheck(check.Node), func() { s.checkLostTransactions(ctx, check, w.Lost()) })
-	}
-	for _, node := range w.Observation.Names() {
-		if !slices.ContainsFunc(d.Chores.Checks, func(c planner.Check) bool { return c.Node == node }) {
-			s.Note(lossCheck(node), nil)
+	s.attempt(ctx, s.chores(ctx, w, d.Chores))
+}
+
+// attempt runs chores and reports their results. The planner asks for a failed one again in each pass, so its failure
+// ends when it is no longer due.
+func (s *Scheduler) attempt(ctx context.Context, due []chore) {
+	for name := range s.attempted.Range {
+		if !slices.ContainsFunc(due, func(c chore) bool { return c.name == name }) {
+			s.attempted.Delete(name)
+			s.Note(name.(string), nil)
 		}
 	}
-	for _, node := range d.Chores.Upgraded {
-		if err := s.Engine.AcceptUpgrade(ctx, w.Observation, node); err != nil {
-			s.Log.Warn("cannot accept a server after pg_upgrade; will retry", "node", node, "error", err)
-			continue
+	for _, c := range due {
+		run := func() {
+			if err := c.do(); ctx.Err() == nil {
+				s.Note(c.name, err)
+				s.attempted.Store(c.name, true)
+			}
 		}
-		s.Log.Info("accepted a server after pg_upgrade; its rows will be compared when the maintenance ends",
-			"node", node)
-		s.Passes.Now()
-	}
-	for _, node := range d.Chores.Proven {
-		if err := s.Engine.MarkProven(ctx, node, w.Memory[node].Proof.Of); err != nil {
-			s.Log.Warn("cannot record that a promoted node has passed the check for lost transactions; will retry",
-				"node", node, "error", err)
+		if c.background {
+			s.startChore(c.name, run)
+		} else {
+			run()
 		}
 	}
+}
+
+func (s *Scheduler) chores(ctx context.Context, w planner.World, due planner.Chores) (all []chore) {
+	now := func(name string, do func() error) { all = append(all, chore{name: name, do: do}) }
+	beside := func(name string, do func() error) { all = append(all, chore{name: name, background: true, do: do}) }
+	for _, name := range due.StopStreaming {
+		beside("set streaming = off on subscription "+name, func() error { return s.stopStreaming(ctx, name) })
+	}
+	for _, c := range due.Crashes {
+		now("record the crash of "+c.Node+" on "+c.Subscription.Provider, func() error { return s.noteCrash(ctx, c) })
+	}
+	for _, b := range due.Backlogs {
+		beside("record on "+b.On+" that "+b.Node+" is behind", func() error { return s.markBacklog(ctx, b) })
+	}
+	for _, c := range due.Checks {
+		beside("check "+c.Node+" for lost transactions", func() error { return s.checkLosses(ctx, c, w.Lost()) })
+	}
+	for _, node := range due.Upgraded {
+		now("accept "+node+" after pg_upgrade", func() error { return s.acceptUpgrade(ctx, w, node) })
+	}
+	for _, node := range due.Proven {
+		proof := w.Memory[node].Proof.Of
+		now("record that "+node+" has lost nothing", func() error { return s.Engine.MarkProven(ctx, node, proof) })
+	}
+	return all
+}
+
+func (s *Scheduler) acceptUpgrade(ctx context.Context, w planner.World, node string) error {
+	if err := s.Engine.AcceptUpgrade(ctx, w.Observation, node); err != nil {
+		return err
+	}
+	s.Log.Info("accepted a server after pg_upgrade; its rows will be compared when the maintenance ends", "node", node)
+	s.Passes.Now()
+	return nil
 }
 
 // markBacklog records on a provider the LSN from which a subscriber that is absent or lagging has not confirmed its
 // WAL.
-func (s *Scheduler) markBacklog(ctx context.Context, of planner.Backlog) {
-	owe := s.Engine.OweBacklog
+func (s *Scheduler) markBacklog(ctx context.Context, of planner.Backlog) error {
 	if of.Delayed {
-		owe = s.Engine.OweDelayed
+		return s.Engine.OweDelayed(ctx, of.On, of.Node, of.From)
 	}
-	if err := owe(ctx, of.On, of.Node, of.From); err != nil && ctx.Err() == nil {
-		s.Log.Warn("cannot record that a node is down or lagging, so that its rows are compared later; will retry",
-			"node", of.Node, "on", of.On, "error", err)
-	}
+	return s.Engine.OweBacklog(ctx, of.On, of.Node, of.From)
 }
 
 // stopStreaming sets streaming = off on a subscription of this node, whose apply worker then restarts.
-func (s *Scheduler) stopStreaming(ctx context.Context, subscription string) {
-	err := access.StopStreaming(ctx, s.Servers[s.Node], subscription)
-	switch {
-	case err == nil:
-		s.Log.Info("set streaming = off, because PostgreSQL can stream rows that were rolled back",
-			"subscription", subscription)
-		s.Passes.Now()
-	case ctx.Err() == nil:
-		s.Log.Warn("cannot set streaming = off; will retry", "subscription", subscription, "error", err)
+func (s *Scheduler) stopStreaming(ctx context.Context, subscription string) error {
+	if err := access.StopStreaming(ctx, s.Servers[s.Node], subscription); err != nil {
 		_ = postgres.Pause(ctx, alterAgainAfter) // it fails only when the agent stops
+		return err
 	}
+	s.Log.Info("set streaming = off, because PostgreSQL can stream rows that were rolled back",
+		"subscription", subscription)
+	s.Passes.Now()
+	return nil
 }
 
 // resumeHalted enables a subscription of this node that the replication extension has disabled after an error.
@@ -122,34 +149,29 @@ func (s *Scheduler) resumeHalted(ctx context.Context, w planner.World, r planner
 
 // noteCrash handles a crash after which a subscriber receives transactions a second time. It records on the server, if
 // needed, that the node's rows must be compared, and only then remembers the crash as handled.
-func (s *Scheduler) noteCrash(ctx context.Context, crash planner.Crash) {
+func (s *Scheduler) noteCrash(ctx context.Context, crash planner.Crash) error {
 	if provider := crash.Subscription.Provider; crash.Mark {
 		if err := s.Engine.Owe(ctx, provider, crash.Node, crash.Node); err != nil {
-			s.Log.Warn("cannot record that the rows of a crashed server must be compared; will retry",
-				"node", crash.Node, "on", provider, "error", err)
-			return
+			return err
 		}
 		s.Log.Warn("a server has crashed and is receiving some transactions a second time; "+
 			"all its rows will be compared", "node", crash.Node, "from", provider)
 		s.Passes.Now()
 	}
 	s.Memory.LearnCrash(crash)
+	return nil
 }
 
-func lossCheck(node string) string { return "check " + node + " for lost transactions" }
-
-// checkLostTransactions may have to read WAL.
-func (s *Scheduler) checkLostTransactions(ctx context.Context, check planner.Check, lost []string) {
+// checkLosses may have to read WAL.
+func (s *Scheduler) checkLosses(ctx context.Context, check planner.Check, lost []string) error {
 	began := time.Now()
 	proof, err := lineage.Mesh{Engine: s.Engine, Servers: s.Servers}.Prove(ctx, check, lost)
-	if ctx.Err() == nil {
-		s.Note(lossCheck(check.Node), err)
-	}
 	if err != nil {
-		return
+		return err
 	}
 	s.Log.Info("a node was checked for lost transactions", "node", check.Node, "timeline", check.Of.Timeline,
 		"found", cmp.Or(proof.Lacks, "none"), "not_asked", proof.Unasked, "took", time.Since(began))
 	s.Memory.LearnProof(check.Node, proof)
 	s.Passes.Now()
+	return nil
 }

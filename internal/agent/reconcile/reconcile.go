@@ -67,8 +67,8 @@ type Scheduler struct {
 	published   map[string]bool
 
 	followers followers
-	// busy has the names of the chores that are running.
-	busy sync.Map
+	// busy has the names of the chores that are running, and attempted of those whose result was reported.
+	busy, attempted sync.Map
 	// schemaCurrent lists the nodes that lack no schema change.
 	schemaCurrent  atomic.Pointer[[]string]
 	retryNow, acts atomic.Bool

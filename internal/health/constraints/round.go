@@ -32,7 +32,7 @@ func (w *Watch) round(ctx context.Context, g *mesh.Group) (err error) {
 			w.hangUp()
 		}
 	}()
-	active := w.stirred(g) || len(written)+len(unknown) > 0 || w.problems[""] != ""
+	active := w.stirred(g) || len(written)+len(unknown) > 0 || w.roundFailed
 	if active {
 		if err := w.survey(ctx); err != nil {
 			return err

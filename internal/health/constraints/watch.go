@@ -75,8 +75,9 @@ type Watch struct {
 	sweeps      sweeps
 	// awaiting has, by constraint, the children of duplicates that are not settled.
 	awaiting map[string][]integrity.Offender
-	// problems has the last error of each constraint, and of a round under "".
-	problems map[string]string
+	// problems has the last error of each constraint.
+	problems    map[string]string
+	roundFailed bool
 
 	mu      sync.Mutex
 	written []bykey.RowSet
@@ -137,7 +138,7 @@ func (w *Watch) Run(ctx context.Context) {
 		}
 		before := slices.Clone(w.breaches)
 		if err := w.round(ctx, g); ctx.Err() == nil {
-			w.note("", err)
+			w.roundFailed = err != nil
 			w.o.Note(job, err)
 		}
 		if !reflect.DeepEqual(before, w.breaches) {
