@@ -1,11 +1,17 @@
 package bench
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"healer/postgres"
 )
 
 // ticksPerSecond is the unit of processor times in /proc: USER_HZ, which is 100 on Linux.
@@ -79,4 +85,24 @@ func cpu(pid, first, last int) (sum float64) {
 		sum += n
 	}
 	return sum / ticksPerSecond
+}
+
+// busyCores watches the machine for a second. The load average would still show the previous bench.
+func busyCores(ctx context.Context) (float64, error) {
+	before, err := busyTicks()
+	if err := errors.Join(err, postgres.Pause(ctx, time.Second)); err != nil {
+		return 0, err
+	}
+	after, err := busyTicks()
+	return (after - before) / ticksPerSecond, err
+}
+
+func busyTicks() (float64, error) {
+	b, err := os.ReadFile("/proc/stat")
+	if err != nil {
+		return 0, err
+	}
+	var user, nice, system float64
+	_, err = fmt.Sscanf(string(b), "cpu %f %f %f", &user, &nice, &system)
+	return user + nice + system, err
 }

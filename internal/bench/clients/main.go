@@ -21,11 +21,11 @@ import (
 )
 
 type options struct {
-	runs, major         int
-	systems             []string
-	cases               []figures.Scenario
-	program, json       string
-	docs, speed, stalls bool
+	runs, major   int
+	systems       []string
+	cases         []figures.Scenario
+	program, json string
+	speed, stalls bool
 }
 
 // These are the lines that HealerQuorum and HealerPrimary add to the agents' file.
@@ -47,6 +47,10 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err := installed(o); err != nil {
 		return err
 	}
+	setup, err := bench.Describe(ctx, args, o.program, o.major, "", quorumKey, primaryKeys)
+	if err != nil {
+		return err
+	}
 	var all figures.Clients
 	all.Failovers, err = measureFailovers(ctx, o, out)
 	if err != nil {
@@ -58,7 +62,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		}
 	}
 	figures.Print(out, all.FailoverTable(), all.QuorumTable(), all.PoolerTable(), all.SpeedTable(), all.StallsTable())
-	return figures.Save(o.json, all, o.docs)
+	return figures.Save(o.json, setup, all)
 }
 
 func measureFailovers(ctx context.Context, o options, out io.Writer) (all []figures.Failover, err error) {
@@ -115,7 +119,6 @@ func parse(args []string) (o options, err error) {
 	flags.IntVar(&o.major, "pg", 16, "PostgreSQL's major version; Debian 12's Patroni knows none after 16")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
 	flags.StringVar(&o.json, "out", "bench/out/clients.json", "the file for the results")
-	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}

@@ -48,9 +48,9 @@ func runLock(ctx context.Context, o options, out io.Writer) (err error) {
 	}
 	far := bench.Regions{}
 	defer far.Close()
-	c, err := localcluster.Start(ctx, servers, localcluster.Options{
-		Program: o.program, Settings: bench.InitSettings, Enter: bench.AsService, View: far.View,
-	})
+	agents := bench.Agents(o.program)
+	agents.View = far.View
+	c, err := localcluster.Start(ctx, servers, agents)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func runLock(ctx context.Context, o options, out io.Writer) (err error) {
 	if err := far.Spread(c.Mesh, o.rtt); err != nil {
 		return err
 	}
-	if err := errors.Join(bench.StartAgents(ctx, c), bench.AwaitRecording(ctx, c.Mesh)); err != nil {
+	if err := bench.StartAgents(ctx, c); err != nil {
 		return err
 	}
 	all := make(figures.Locks, len(migrations()))
@@ -71,7 +71,7 @@ func runLock(ctx context.Context, o options, out io.Writer) (err error) {
 		}
 	}
 	figures.Print(out, all.Table())
-	return figures.Save(o.lockJSON, all, o.docs)
+	return figures.Save(o.lockJSON, o.setup, all)
 }
 
 func products(number int) string { return fmt.Sprintf("product%d", number) }

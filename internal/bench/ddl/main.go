@@ -24,18 +24,22 @@ const (
 )
 
 type options struct {
+	setup          bench.Setup
 	tables         []int
 	runs, major    int
 	program, json  string
 	only, lockJSON string
 	rtt            time.Duration
-	docs           bool
 }
 
 func main() { bench.Main(run) }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
 	o, err := parse(args)
+	if err != nil {
+		return err
+	}
+	o.setup, err = bench.Describe(ctx, args, o.program, o.major, bench.InitSettings)
 	if err != nil {
 		return err
 	}
@@ -51,7 +55,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		}
 	}
 	fmt.Fprint(out, r.ChangeTable(), "\n", r.TemporaryTable())
-	return figures.Save(o.json, r, o.docs)
+	return figures.Save(o.json, o.setup, r)
 }
 
 func parse(args []string) (o options, err error) {
@@ -65,7 +69,6 @@ func parse(args []string) (o options, err error) {
 	flags.StringVar(&o.lockJSON, "out-lock", "bench/out/ddl-lock.json", "the file for those of the lock")
 	flags.StringVar(&o.only, "only", "", "measure only this part: lock or triggers")
 	flags.DurationVar(&o.rtt, "rtt", 40*time.Millisecond, "the round trip between the nodes, for the lock")
-	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -83,14 +86,12 @@ func parse(args []string) (o options, err error) {
 func measure(ctx context.Context, r *figures.DDL, o options, tables int) (err error) {
 	servers := bench.WithTables(nodes, o.major, tables)
 	servers.Load = append(servers.Load, beatsSQL)
-	c, err := localcluster.Start(ctx, servers, localcluster.Options{
-		Program: o.program, Settings: bench.InitSettings, Enter: bench.AsService,
-	})
+	c, err := localcluster.Start(ctx, servers, bench.Agents(o.program))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	if err := errors.Join(bench.StartAgents(ctx, c), bench.AwaitRecording(ctx, c.Mesh)); err != nil {
+	if err := bench.StartAgents(ctx, c); err != nil {
 		return err
 	}
 	changes, err := timeChanges(ctx, c.Mesh, tables, o.runs)

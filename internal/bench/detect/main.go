@@ -26,7 +26,6 @@ type options struct {
 	clusters int
 	load     time.Duration
 	out      string
-	docs     bool
 	healer   string
 
 	// For child processes of this program.
@@ -48,7 +47,6 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	flags.IntVar(&o.clusters, "clusters", 4, "the clusters of agents that see one fault, where it is not a death")
 	flags.DurationVar(&o.load, "load", 10*time.Minute, "for how long the cores are loaded")
 	flags.StringVar(&o.out, "out", "bench/out/detect.json", "the file of the results; cases that are not measured stay in it")
-	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	flags.StringVar(&o.healer, "healer", "bin/healer", "the program to measure")
 	flags.StringVar(&o.member, "member", "", "for this program's own use")
 	flags.BoolVar(&o.burn, "burn", false, "for this program's own use")
@@ -76,7 +74,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		return err
 	}
 	fmt.Fprint(out, "\n", b.Table())
-	return figures.Save(o.out, b, o.docs)
+	return nil
 }
 
 // measure runs the cases, one after another, and writes the file after each. When a case

@@ -27,13 +27,16 @@ type options struct {
 	tail, runs    int
 	major         int
 	program, json string
-	docs          bool
 }
 
 func main() { bench.Main(run) }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
 	o, err := parse(args)
+	if err != nil {
+		return err
+	}
+	setup, err := bench.Describe(ctx, args, o.program, o.major)
 	if err != nil {
 		return err
 	}
@@ -47,7 +50,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		results.Cases = append(results.Cases, r)
 	}
 	fmt.Fprint(out, results.Table())
-	return figures.Save(o.json, results, o.docs)
+	return figures.Save(o.json, setup, results)
 }
 
 func parse(args []string) (o options, err error) {
@@ -58,7 +61,6 @@ func parse(args []string) (o options, err error) {
 	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version, 17 or later; 0: the newest there is")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
 	flags.StringVar(&o.json, "out", "bench/out/failover.json", "the file for the results")
-	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}

@@ -15,12 +15,15 @@ import (
 	"healer/internal/bench/bench"
 )
 
-// Save writes the results of a bench. With docs it then rewrites the pages of the repository in which the bench runs.
-func Save(file string, results any, docs bool) error {
-	if err := bench.WriteJSON(file, results); err != nil || !docs {
-		return err
-	}
-	return Rewrite(".")
+// File is a result file.
+type File[T any] struct {
+	Setup   bench.Setup `json:"setup"`
+	Results T           `json:"results"`
+}
+
+// Save writes the results of a bench, with what bench.Describe has returned at its start.
+func Save(file string, setup bench.Setup, results any) error {
+	return bench.WriteJSON(file, File[any]{setup, results})
 }
 
 // Print shows those tables for which something was measured.
@@ -113,15 +116,18 @@ func source(mark string) (string, writer) {
 // marked writes a table between the marks of that name.
 func marked[T any](mark string, render func(T) string) writer {
 	return func(page, file string) error {
-		results, err := bench.ReadJSON[T](file)
+		saved, err := bench.ReadJSON[File[T]](file)
 		if err != nil {
 			return err
 		}
-		text := render(results)
+		text := render(saved.Results)
 		if text == "" {
 			return fmt.Errorf("%s has no results for it", file)
 		}
-		return bench.Rewrite(page, mark, text)
+		if saved.Setup.Commit == "" {
+			return fmt.Errorf("%s does not say what was measured", file)
+		}
+		return bench.Rewrite(page, mark, text+saved.Setup.Caption())
 	}
 }
 

@@ -88,11 +88,13 @@ func TestATableWithoutResultsIsRefused(t *testing.T) {
 		"bench-new":       "no bench makes this table",
 		"bench-heal-40ms": "heal-40ms.json: no such file",
 		"bench-quorum":    "clients.json has no results for it",
+		"bench-writers":   "writers.json does not say what was measured",
 		"bench-idle":      "idle.json: unexpected end",
 	} {
 		dir, page := t.TempDir(), "<!-- "+mark+" -->\n| 1 |\n<!-- end "+mark+" -->\n"
 		put(t, dir+"/docs/page.md", page)
-		put(t, dir+"/bench/out/clients.json", `{"failovers": [{"system": "healer", "case": "kill", "seconds": 1}]}`)
+		put(t, dir+"/bench/out/clients.json", `{"results": {"failovers": []}}`)
+		put(t, dir+"/bench/out/writers.json", `{"results": {}}`)
 		put(t, dir+"/bench/out/idle.json", "{")
 		if err := Rewrite(dir); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: the error is %v, want %q", mark, err, want)

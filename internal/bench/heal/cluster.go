@@ -64,9 +64,11 @@ type cluster struct {
 func newCluster(ctx context.Context, o options, out io.Writer) (_ *cluster, err error) {
 	c := &cluster{opts: o, far: bench.Regions{}, seen: newReceivedEvents()}
 	fmt.Fprintf(out, "starting %d servers and agents\n", o.nodes)
+	agents := bench.Agents(o.program)
+	agents.Name, agents.Dir, agents.View = clusterName, o.keep, c.far.View
 	c.Cluster, err = localcluster.Start(ctx,
 		localpg.Options{Nodes: o.nodes, Major: o.major, Links: true, Durable: o.durable, Schema: schema(o)},
-		localcluster.Options{Name: clusterName, Program: o.program, Dir: o.keep, View: c.far.View})
+		agents)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +82,7 @@ func newCluster(ctx context.Context, o options, out io.Writer) (_ *cluster, err 
 			return nil, err
 		}
 	}
-	if err := c.StartAgents(); err != nil {
+	if err := bench.StartAgents(ctx, c.Cluster); err != nil {
 		return nil, err
 	}
 	if err := c.subscribe(ctx); err != nil {

@@ -17,18 +17,19 @@ import (
 )
 
 type options struct {
+	setup                    bench.Setup
 	runs, rows, nodes, major int
 	// tables are those that nobody writes, beside those that are written.
 	tables int
 	// touched is how many tables the gap's rows are spread over, rtt the round-trip time between any two nodes.
-	touched       int
-	rtt           time.Duration
-	durable, docs bool
-	program       string
-	out, svg      string
-	kill          string
-	keep          string
-	limit         time.Duration
+	touched  int
+	rtt      time.Duration
+	durable  bool
+	program  string
+	out, svg string
+	kill     string
+	keep     string
+	limit    time.Duration
 	// filled are the sizes of the table for a race against ace, fill that of this cluster.
 	filled []int
 	fill   int
@@ -39,6 +40,10 @@ func main() { bench.Main(run) }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
 	o, err := parse(args)
+	if err != nil {
+		return err
+	}
+	o.setup, err = bench.Describe(ctx, args, o.program, o.major, bench.InitSettings)
 	if err != nil {
 		return err
 	}
@@ -78,7 +83,6 @@ func parse(args []string) (o options, err error) {
 	filled := flags.String("filled", "",
 		"sizes of the table, with commas: heal with each, beside pgEdge ACE if -ace names it")
 	flags.StringVar(&o.ace, "ace", "", "the program of pgEdge ACE")
-	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}

@@ -24,7 +24,7 @@ func races(ctx context.Context, o options, out io.Writer) error {
 		results.Cases = append(results.Cases, r)
 	}
 	fmt.Fprint(out, "\n", results.Table())
-	return figures.Save(o.file(o.out), results, o.docs)
+	return figures.Save(o.file(o.out), o.setup, results)
 }
 
 // race measures several rounds of Healer, of which it takes the median, and then ACE on

@@ -59,7 +59,7 @@ func failed(r figures.Healing) error {
 
 // write writes the results and their plot.
 func write(r figures.Healing, o options) error {
-	return errors.Join(bench.Write(o.file(o.svg), svg(r)), figures.Save(o.file(o.out), r, o.docs))
+	return errors.Join(bench.Write(o.file(o.svg), svg(r)), figures.Save(o.file(o.out), o.setup, r))
 }
 
 // svg draws a bar for each phase, and the distribution of the totals.

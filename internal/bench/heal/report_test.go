@@ -61,7 +61,7 @@ func TestFiles(t *testing.T) {
 		}
 		return b
 	}
-	if err := json.Unmarshal(read(o.out), &doc); err != nil {
+	if err := json.Unmarshal(read(o.out), &figures.File[any]{Results: &doc}); err != nil {
 		t.Fatal(err)
 	}
 	if doc.Runs != 3 || doc.P50 != 900 || doc.P99 != 1100 || !doc.Converged || len(doc.Phases) != len(figures.Phases()) {

@@ -19,7 +19,6 @@ type options struct {
 	nodes         []int
 	length, rest  time.Duration
 	program, json string
-	docs          bool
 	major         int
 	// tables is how many the database has, and changes how many schema changes are timed.
 	tables, changes int
@@ -34,6 +33,10 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	setup, err := bench.Describe(ctx, args, o.program, o.major, bench.InitSettings)
+	if err != nil {
+		return err
+	}
 	var r figures.Idle
 	for _, n := range o.nodes {
 		c, err := measure(ctx, o, n, out)
@@ -43,7 +46,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		r.Cases = append(r.Cases, c)
 	}
 	fmt.Fprint(out, r.Table())
-	return figures.Save(o.json, r, o.docs)
+	return figures.Save(o.json, setup, r)
 }
 
 func parse(args []string) (o options, err error) {
@@ -57,7 +60,6 @@ func parse(args []string) (o options, err error) {
 	flags.IntVar(&o.tables, "tables", 1, "how many tables the database has")
 	flags.IntVar(&o.changes, "changes", 0, "run with schema.heal: auto, and afterwards time so many additive schema changes")
 	flags.StringVar(&o.json, "out", "bench/out/idle.json", "the file for the results")
-	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}

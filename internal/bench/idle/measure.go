@@ -38,10 +38,7 @@ func measure(ctx context.Context, o options, nodes int, out io.Writer) (_ figure
 
 // withAgents measures what the agents of a program add to what the servers do alone.
 func withAgents(ctx context.Context, o options, mesh *localpg.Mesh, alone reading, out io.Writer) (_ figures.IdleCluster, err error) {
-	nodes, agents := len(mesh.Names()), localcluster.Options{Program: o.program, Enter: bench.AsService}
-	if o.changes > 0 {
-		agents.Settings = "schema: {heal: auto}\n"
-	}
+	nodes, agents := len(mesh.Names()), bench.Agents(o.program)
 	c, err := localcluster.On(ctx, mesh, agents)
 	if err != nil {
 		return figures.IdleCluster{}, err

@@ -19,6 +19,7 @@ import (
 )
 
 type options struct {
+	setup      bench.Setup
 	scale      float64
 	reps       int
 	only       string
@@ -27,7 +28,6 @@ type options struct {
 	healerOnly bool
 	memory     bool
 	latency    bool
-	docs       bool
 	// spill is this run's own directory.
 	spill string
 }
@@ -45,8 +45,11 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	flags.BoolVar(&o.healerOnly, "healer-only", false, "leave PostgreSQL's own apply out, for profiles")
 	flags.BoolVar(&o.memory, "memory", false, "replay one transaction of 5,000,000 rows instead, and print the resident memory")
 	flags.BoolVar(&o.latency, "latency", false, "replay gaps of one transaction instead, and print how long they take")
-	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
+		return err
+	}
+	o.setup, err = bench.Describe(ctx, args, "", 0)
+	if err != nil {
 		return err
 	}
 	o.spill, err = os.MkdirTemp("", "healer-bench-")
@@ -90,7 +93,7 @@ func race(ctx context.Context, o options, out io.Writer) (err error) {
 	if o.healerOnly {
 		return nil
 	}
-	return figures.Save(o.out, results, o.docs)
+	return figures.Save(o.out, o.setup, results)
 }
 
 // measure replays one gap, by healer first and by PostgreSQL first in turns.

@@ -105,7 +105,7 @@ func session(ctx context.Context, o options, mesh *localpg.Mesh) (spends figures
 
 // handsOff calls do while agents run, once they have compared for the first time.
 func handsOff(ctx context.Context, o options, mesh *localpg.Mesh, do func(*localcluster.Cluster) error) (err error) {
-	c, err := localcluster.On(ctx, mesh, localcluster.Options{Program: o.program, Settings: "profile: hands_off\n", Enter: bench.AsService})
+	c, err := localcluster.On(ctx, mesh, bench.Agents(o.program))
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,6 @@ type options struct {
 	whole, drift           bool
 	reps, major            int
 	program, ace, json     string
-	docs                   bool
 	span                   time.Duration
 }
 
@@ -44,7 +43,6 @@ func parse(args []string) (o options, err error) {
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
 	flags.StringVar(&o.ace, "ace", "", "the program of pgEdge ACE; empty measures Healer alone")
 	flags.StringVar(&o.json, "out", "bench/out/verify.json", "the file for the cost under load; -whole and -jobs are added to its name for the other results")
-	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -73,11 +71,15 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	setup, err := bench.Describe(ctx, args, o.program, o.major, bench.InitSettings)
+	if err != nil {
+		return err
+	}
 	// Each part has a file of its own, so that a run of one part leaves the results of the others. What was measured
 	// is saved at once: a large table takes long, and may not fit.
 	var whole, load, jobs figures.Verify
 	save := func(part string, results figures.Verify) error {
-		return figures.Save(strings.TrimSuffix(o.json, ".json")+part+".json", results, o.docs)
+		return figures.Save(strings.TrimSuffix(o.json, ".json")+part+".json", setup, results)
 	}
 	for _, size := range []struct {
 		rows, reps int

@@ -21,7 +21,6 @@ const runLimit = 15 * time.Minute
 type options struct {
 	runs, seconds, rows int
 	program, json       string
-	docs                bool
 }
 
 func main() { bench.Main(run) }
@@ -34,12 +33,15 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags.IntVar(&o.rows, "rows", 100_000, "how many rows each node has; more than it can update in that time")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
 	flags.StringVar(&o.json, "out", "bench/out/writers.json", "the file for the results")
-	flags.BoolVar(&o.docs, "docs", false, "afterwards write the published tables again, from the files in bench/out")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	if min(o.runs, o.seconds) < 1 || o.rows < sharedRows {
 		return fmt.Errorf("-runs %d, -seconds %d, -rows %d: give at least 1, 1 and %d", o.runs, o.seconds, o.rows, sharedRows)
+	}
+	setup, err := bench.Describe(ctx, args, o.program, 0, bench.InitSettings)
+	if err != nil {
+		return err
 	}
 	var all figures.Writers
 	for range o.runs {
@@ -54,7 +56,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		all.Bare, all.Agents = append(all.Bare, bare), append(all.Agents, agents)
 	}
 	figures.Print(out, all.Table())
-	return figures.Save(o.json, all, o.docs)
+	return figures.Save(o.json, setup, all)
 }
 
 func measure(ctx context.Context, o options, agents bool) (r figures.WritersRun, err error) {
@@ -64,9 +66,7 @@ func measure(ctx context.Context, o options, agents bool) (r figures.WritersRun,
 	servers.Load = []string{tablesSQL}
 	servers.Conf["shared_buffers"], servers.Conf["max_wal_size"] = "256MB", "8GB"
 	servers.Conf["log_min_messages"] = "fatal" // PostgreSQL 18 logs each row that changes hands
-	c, err := localcluster.Start(ctx, servers, localcluster.Options{
-		Program: o.program, Settings: bench.InitSettings, Enter: bench.AsService,
-	})
+	c, err := localcluster.Start(ctx, servers, bench.Agents(o.program))
 	if err != nil {
 		return r, err
 	}
@@ -76,7 +76,7 @@ func measure(ctx context.Context, o options, agents bool) (r figures.WritersRun,
 		return r, err
 	}
 	if agents {
-		if err := errors.Join(bench.StartAgents(ctx, c), bench.AwaitRecording(ctx, c.Mesh)); err != nil {
+		if err := bench.StartAgents(ctx, c); err != nil {
 			return r, err
 		}
 	}
