@@ -34,14 +34,11 @@ func (h *healerCluster) start(ctx context.Context) (err error) {
 	if err := os.WriteFile(file, []byte(token), 0o600); err != nil {
 		return err
 	}
-	settings := fmt.Sprintf("api: {token_file: %q}\n", file)
-	settings += map[string]string{figures.HealerQuorum: quorumKey, figures.HealerPrimary: primaryKeys, figures.HealerPooled: primaryKeys, figures.HealerPooledTuned: primaryKeys}[h.system]
-	h.cluster, err = localcluster.Start(ctx,
-		localpg.Options{Names: nodes(), Major: h.opts.major, Links: true, Durable: true, Schema: schema()},
-		localcluster.Options{
-			Program: h.opts.program, Settings: settings, View: h.view,
-			Enter: func(agent string) error { return errors.Join(h.net.Host(agent).Enter(), bench.AsService(agent)) },
-		})
+	agents := bench.Agents(h.opts.program, chosen(h.system), fmt.Sprintf("api: {token_file: %q}\n", file))
+	agents.View = h.view
+	agents.Enter = func(agent string) error { return errors.Join(h.net.Host(agent).Enter(), bench.AsService(agent)) }
+	servers := localpg.Options{Names: nodes(), Major: h.opts.major, Links: true, Durable: true, Schema: schema()}
+	h.cluster, err = localcluster.Start(ctx, servers, agents)
 	if err != nil {
 		return err
 	}
@@ -52,8 +49,13 @@ func (h *healerCluster) start(ctx context.Context) (err error) {
 		}
 	}
 	bench.DelayLinks(h.cluster.Mesh, h.rtt)
-	if err := h.cluster.StartAgents(); err != nil {
+	if err := bench.StartAgents(ctx, h.cluster); err != nil {
 		return err
+	}
+	if figures.Waits(h.system) { // the failover is to include the stores
+		if err := meshWriter(h.cluster).settle(ctx); err != nil {
+			return err
+		}
 	}
 	return localcluster.Await(ctx, func(ctx context.Context) error {
 		return h.cluster.Reports(ctx, localcluster.In(api.Healthy), h.cluster.Protected, func(s api.Status) error {

@@ -61,7 +61,7 @@ func startLoad(ctx context.Context, s *site) *load {
 }
 
 func (l *load) session(ctx context.Context) {
-	conn, err := l.site.connect(ctx, front, l.site.clientPort)
+	conn, err := l.site.connect(ctx, front, frontPort)
 	if err != nil {
 		return
 	}

@@ -1,5 +1,6 @@
 // Command clients measures how long clients behind HAProxy cannot write when the primary is lost or moved, with Healer
-// and with Patroni, and what it costs to wait for a quorum. It needs root, a C compiler, and Debian's haproxy, patroni, python3-etcd and etcd-server.
+// and with Patroni, and what it costs to wait for a quorum. It needs root, a C compiler, and Debian's haproxy, patroni,
+// python3-etcd and etcd-server.
 package main
 
 import (
@@ -21,21 +22,32 @@ import (
 )
 
 type options struct {
-	runs, major   int
-	systems       []string
-	cases         []figures.Scenario
-	program, json string
-	speed, stalls bool
+	runs, patroniRuns     int
+	major, scale, seconds int
+	systems               []string
+	cases                 []figures.Scenario
+	program, json         string
+	stalls                bool
 }
 
-// These are the lines that HealerQuorum and HealerPrimary add to the agents' file.
-const (
-	quorumKey   = "commit: quorum"
-	primaryKeys = quorumKey + "\nprofile: hands_off\nwriters: primary\nddl_triggers: true"
-)
+// chosen returns what the flags of healer init add to the file of one of Healer's systems.
+func chosen(system string) string {
+	return map[string]string{
+		figures.HealerQuorum: bench.InitQuorum, figures.HealerPrimary: bench.InitPrimary + bench.InitQuorum,
+	}[system]
+}
 
-// speedCase is the case in which nothing happens to the primary, and the commits of HealerQuorum are timed.
-const speedCase = "speed"
+// configurations returns the settings of those of Healer's systems that are measured.
+func (o options) configurations() (all []string) {
+	for _, system := range figures.Systems() {
+		timed := o.stalls && slices.Contains(figures.Confirmers(), system)
+		measured := timed || slices.Contains(o.systems, system)
+		if measured && figures.IsHealer(system) {
+			all = append(all, bench.InitSettings+chosen(system))
+		}
+	}
+	return all
+}
 
 func main() { bench.Main(run) }
 
@@ -47,7 +59,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err := installed(o); err != nil {
 		return err
 	}
-	setup, err := bench.Describe(ctx, args, o.program, o.major, "", quorumKey, primaryKeys)
+	setup, err := bench.Describe(ctx, args, o.program, o.major, o.configurations()...)
 	if err != nil {
 		return err
 	}
@@ -56,12 +68,13 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if o.speed || o.stalls {
-		if err := measureCommits(ctx, o, &all, out); err != nil {
+	if o.stalls {
+		all.Stalls, err = measureStalls(ctx, o, out)
+		if err != nil {
 			return err
 		}
 	}
-	figures.Print(out, all.FailoverTable(), all.QuorumTable(), all.PoolerTable(), all.SpeedTable(), all.StallsTable())
+	figures.Print(out, all.FailoverTable(), all.QuorumTable(), all.StallsTable())
 	return figures.Save(o.json, setup, all)
 }
 
@@ -94,28 +107,37 @@ func measureFailovers(ctx context.Context, o options, out io.Writer) (all []figu
 // those of one system run together, because they only wait for a lease to end.
 func batches(o options) (out [][]trial) {
 	for _, system := range o.systems {
+		var once [][]trial
 		var waiting []trial
 		for _, c := range o.cases {
 			switch t := (trial{system, c}); {
 			case c.Planned && figures.Waits(system): // no mode loses a commit there
 			case c.Planned || figures.IsHealer(system):
-				out = append(out, []trial{t})
+				once = append(once, []trial{t})
 			default:
 				waiting = append(waiting, t)
 			}
 		}
-		out = append(out, waiting)
+		runs := o.patroniRuns
+		if figures.IsHealer(system) {
+			runs = o.runs
+		}
+		out = append(out, slices.Repeat(append(once, waiting), runs)...)
 	}
-	return slices.Repeat(out, o.runs)
+	return out
 }
 
 func parse(args []string) (o options, err error) {
 	flags := flag.NewFlagSet("clients", flag.ContinueOnError)
 	all := figures.Systems()
-	systems := flags.String("systems", strings.Join(slices.DeleteFunc(figures.Systems(), figures.Pooled), ","), "what is measured, with commas; also "+figures.HealerPooled+" and "+figures.HealerPooledTuned)
-	cases := flags.String("cases", "kill,silent,far,switchover,"+speedCase+","+stallsCase,
-		"what happens to the primary, with commas; in the last two nothing, and commits of "+figures.HealerQuorum+" and "+figures.HealerPrimary+" are timed")
-	flags.IntVar(&o.runs, "runs", 3, "how often each system is measured in each case; the median counts")
+	systems := flags.String("systems", "healer,patroni-lowest,healer-quorum,patroni-sync",
+		"whose failovers are measured, with commas; also "+figures.HealerPrimary)
+	cases := flags.String("cases", "kill,silent,far,switchover",
+		"what happens to the primary, with commas; "+stallsCase+" times commits beside those with physical standbys")
+	flags.IntVar(&o.runs, "runs", 3, "runs of each of Healer's failovers, and of pgbench with many clients")
+	flags.IntVar(&o.patroniRuns, "patroni-runs", 1, "runs of each of Patroni's failovers, which wait for its lease")
+	flags.IntVar(&o.scale, "scale", 20, "pgbench's scale")
+	flags.IntVar(&o.seconds, "seconds", 10, "the length of a run of pgbench")
 	flags.IntVar(&o.major, "pg", 16, "PostgreSQL's major version; Debian 12's Patroni knows none after 16")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
 	flags.StringVar(&o.json, "out", "bench/out/clients.json", "the file for the results")
@@ -124,22 +146,24 @@ func parse(args []string) (o options, err error) {
 	}
 	o.systems = strings.Split(*systems, ",")
 	for name := range strings.SplitSeq(*cases, ",") {
-		if name == speedCase {
-			o.speed = slices.Contains(o.systems, figures.HealerQuorum)
-			continue
-		}
 		if name == stallsCase {
-			o.stalls = slices.Contains(o.systems, figures.HealerPrimary)
+			o.stalls = true
 			continue
 		}
 		i := slices.IndexFunc(figures.Scenarios(), func(s figures.Scenario) bool { return s.Name == name })
 		if i < 0 {
-			return o, fmt.Errorf("-cases: %q is none of %s", name, flags.Lookup("cases").DefValue)
+			return o, fmt.Errorf("-cases: %q is none of %s,%s", name, flags.Lookup("cases").DefValue, stallsCase)
 		}
 		o.cases = append(o.cases, figures.Scenarios()[i])
 	}
-	if slices.ContainsFunc(o.systems, func(s string) bool { return !slices.Contains(all, s) }) || o.runs < 1 {
-		return o, fmt.Errorf("-systems takes %s, and -runs at least 1", strings.Join(all, ","))
+	if slices.ContainsFunc(o.systems, func(s string) bool { return !slices.Contains(all, s) }) {
+		return o, fmt.Errorf("-systems takes %s", strings.Join(all, ","))
+	}
+	if min(o.runs, o.patroniRuns, o.scale, o.seconds) < 1 {
+		return o, errors.New("-runs, -patroni-runs, -scale and -seconds take at least 1")
+	}
+	if len(o.cases) == 0 {
+		o.systems = nil
 	}
 	return o, nil
 }
@@ -149,16 +173,13 @@ func installed(o options) error {
 	if slices.ContainsFunc(o.systems, func(s string) bool { return !figures.IsHealer(s) }) {
 		programs = append(programs, "patroni", "etcd")
 	}
-	if slices.ContainsFunc(o.systems, figures.Pooled) {
-		programs = append(programs, "pgbouncer")
-	}
-	if o.speed || o.stalls {
+	if o.stalls {
 		programs = append(programs, "cc")
 	}
 	errs := []error{localnet.Able()}
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
-			errs = append(errs, fmt.Errorf("%w: apt-get install haproxy patroni python3-etcd etcd-server gcc pgbouncer", err))
+			errs = append(errs, fmt.Errorf("%w: apt-get install haproxy patroni python3-etcd etcd-server gcc", err))
 		}
 	}
 	return errors.Join(errs...)

@@ -23,8 +23,7 @@ import (
 type patroniCluster struct {
 	*site
 
-	major  int
-	lowest bool
+	major int
 	// synchronous makes the third node a synchronous standby.
 	synchronous bool
 	bin         string
@@ -143,10 +142,7 @@ func (p *patroniCluster) data(node string) string { return filepath.Join(p.dir, 
 
 // startPatroni lets it use the etcd of its own host only, so that it never waits for that of a silent one.
 func (p *patroniCluster) startPatroni(node string) (*localnet.Program, error) {
-	settings := ""
-	if p.lowest {
-		settings = lowestTimeouts
-	}
+	settings := lowestTimeouts
 	if p.synchronous {
 		settings += synchronousMode
 	}

@@ -19,76 +19,84 @@ import (
 // stallsCase measures pgbench, and how long small commits wait beside long work.
 const stallsCase = "stalls"
 
-// pgbenchTables are those of scale 20, with a key for the history.
-const pgbenchTables = `create table pgbench_branches as select bid, 0 as bbalance, null::char(88) as filler from generate_series(1, 20) bid;
-create table pgbench_tellers as select tid, (tid + 9) / 10 as bid, 0 as tbalance, null::char(84) as filler from generate_series(1, 200) tid;
-create table pgbench_accounts as select aid, (aid + 99999) / 100000 as bid, 0 as abalance, ''::char(84) as filler from generate_series(1, 2000000) aid;
-create table pgbench_history (tid int, bid int, aid int, delta int, mtime timestamp, filler char(22), id bigserial primary key);
-alter table pgbench_branches add primary key (bid); alter table pgbench_tellers add primary key (tid); alter table pgbench_accounts add primary key (aid)`
-
-func measureStalls(ctx context.Context, o options, library string, out io.Writer) (all []figures.Stalls, _ error) {
-	for _, system := range []string{figures.Physical, figures.HealerPrimary, figures.HealerQuorum} {
-		runs, err := runStalls(ctx, figures.Stalls{System: system}, o, library)
+func measureStalls(ctx context.Context, o options, out io.Writer) (all []figures.Stalls, _ error) {
+	dir, remove, err := localpg.TempDir(ctx, "healer-flush", func(string) {})
+	if err != nil {
+		return nil, err
+	}
+	defer remove()
+	library, err := buildSlowFlush(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, system := range figures.Confirmers() {
+		w, err := startWriter(ctx, system, o, library)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", system, err)
 		}
-		fmt.Fprintf(out, "%+v\n", runs)
-		all = append(all, runs...)
+		s, err := w.measure(ctx, o)
+		if err := errors.Join(err, w.stop()); err != nil {
+			return nil, fmt.Errorf("%s: %w", system, err)
+		}
+		s.System = system
+		fmt.Fprintf(out, "%+v\n", s)
+		all = append(all, s)
 	}
 	return all, nil
 }
 
-func runStalls(ctx context.Context, s figures.Stalls, o options, library string) (runs []figures.Stalls, err error) {
-	servers := localpg.Options{
-		Names: nodes(), Major: o.major, Durable: true, Schema: []string{eventTable, pgbenchTables, "vacuum analyze"}, Env: []string{"LD_PRELOAD=" + library},
-		Conf: map[string]string{"wal_writer_delay": "200ms", "shared_buffers": "512MB", "max_wal_size": "8GB", "checkpoint_timeout": "1h", "autovacuum": "off", "wal_sender_timeout": "60s"},
+// measure has the UPDATE last, because agents go on comparing its rows when it has been applied.
+func (w *writer) measure(ctx context.Context, o options) (s figures.Stalls, err error) {
+	if err := w.settle(ctx); err != nil {
+		return s, err
 	}
-	start := startQuorum(primaryKeys)
-	switch s.System {
-	case figures.Physical:
-		start = startPhysical
-	case figures.HealerQuorum:
-		start = startQuorum(bench.InitSettings + quorumKey)
-	}
-	primary, stop, err := start(ctx, o, servers)
+	s.One, err = w.pgbench(ctx, 1, o.seconds)
 	if err != nil {
-		return nil, err
+		return s, err
 	}
-	defer func() { err = errors.Join(err, stop()) }()
 	for range o.runs {
-		if err := stallsOnce(ctx, &s, primary); err != nil {
-			return nil, err
+		run, err := w.pgbench(ctx, figures.ManyClients, o.seconds)
+		if err != nil {
+			return s, err
 		}
-		runs = append(runs, s)
+		s.Many = append(s.Many, run)
 	}
-	return runs, nil
+	s.Index, err = w.timeJob(ctx, "create unique index concurrently built on pgbench_accounts (md5(aid::text))")
+	if err != nil {
+		return s, err
+	}
+	if _, err := w.timeJob(ctx, "drop index built"); err != nil {
+		return s, err
+	}
+	quarter := strconv.Itoa(o.scale * 25_000)
+	s.Update, err = w.timeJob(ctx, "update pgbench_accounts set abalance = abalance + 1 where aid <= "+quarter)
+	return s, err
 }
 
-func stallsOnce(ctx context.Context, s *figures.Stalls, primary *localpg.Server) error {
-	ctx, cancel := context.WithTimeout(ctx, trialLimit)
+// pgbench counts the processor time until the other servers have applied the run, so no decoding for them is left out.
+func (w *writer) pgbench(ctx context.Context, clients, seconds int) (run figures.Pgbench, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, trialLimit+time.Duration(seconds)*time.Second)
 	defer cancel()
-	return errors.Join(
-		pgbench(ctx, primary, 1, &s.One),
-		pgbench(ctx, primary, figures.ManyClients, &s.Many),
-		timeJob(ctx, &s.Update, primary, "update pgbench_accounts set abalance = abalance + 1 where aid <= 500000"),
-		timeJob(ctx, &s.Index, primary, "create unique index concurrently built on pgbench_accounts (md5(aid::text))"),
-		timeJob(ctx, new(figures.Job), primary, "drop index built"),
-	)
-}
-
-func pgbench(ctx context.Context, primary *localpg.Server, clients int, rate *float64) (err error) {
-	if err := awaitConfirmers(ctx, primary); err != nil {
-		return err
+	before, err := w.used(ctx)
+	if err != nil {
+		return run, err
 	}
-	*rate, err = bench.Pgbench(ctx, primary, "", "-T", "10", "-c", strconv.Itoa(clients))
-	return errors.Join(err, awaitConfirmers(ctx, primary))
+	run.Rate, err = bench.Pgbench(ctx, w.Server, "", "-T", strconv.Itoa(seconds), "-c", strconv.Itoa(clients))
+	if err := errors.Join(err, w.settle(ctx)); err != nil {
+		return run, err
+	}
+	after, err := w.used(ctx)
+	run.WriterMS = 1000 * (after.seconds - before.seconds) / (after.transactions - before.transactions)
+	return run, err
 }
 
 // timeJob has the other client commit 20 times a second.
-func timeJob(ctx context.Context, j *figures.Job, primary *localpg.Server, sql string) error {
-	conn, err := primary.Connect(ctx)
+func (w *writer) timeJob(ctx context.Context, sql string) (j figures.Job, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, trialLimit)
+	defer cancel()
+	conn, err := w.Connect(ctx)
 	if err != nil {
-		return err
+		return j, err
 	}
 	defer postgres.Hangup(conn.PgConn())
 	working, done := context.WithCancel(ctx)
@@ -96,14 +104,15 @@ func timeJob(ctx context.Context, j *figures.Job, primary *localpg.Server, sql s
 	work.Go(func() error {
 		defer done()
 		began := time.Now()
-		_, err := primary.Exec(ctx, sql)
+		_, err := w.Exec(ctx, sql)
 		j.Seconds = time.Since(began).Seconds()
-		return errors.Join(err, awaitConfirmers(ctx, primary))
+		return errors.Join(err, w.settle(ctx))
 	})
-	for j.Stall = 0; err == nil && postgres.Pause(working, 50*time.Millisecond) == nil; {
+	for err == nil && postgres.Pause(working, 50*time.Millisecond) == nil {
 		began := time.Now()
-		_, err = conn.Exec(ctx, insertEvent, 1)
+		_, err = conn.Exec(ctx, "insert into event (payload) values (repeat('x', 100))")
 		j.Stall = max(j.Stall, time.Since(began).Seconds())
 	}
-	return errors.Join(err, work.Wait())
+	err = errors.Join(err, work.Wait())
+	return j, err
 }

@@ -61,9 +61,7 @@ type site struct {
 	dir string
 	// database is where the clients write.
 	database string
-	// clientPort is where they connect on the front host.
-	clientPort int
-	rtt        time.Duration
+	rtt      time.Duration
 	// starved drops PostgreSQL's packets between the first two nodes, silent all of the first.
 	starved, silent atomic.Bool
 
@@ -93,9 +91,6 @@ func (s *site) connect(ctx context.Context, host string, port int) (*pgx.Conn, e
 		return nil, err
 	}
 	cfg.DialFunc = s.dial
-	if port == poolerPort { // a prepared statement would stay behind on one of its server connections
-		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
-	}
 	return pgx.ConnectConfig(ctx, cfg)
 }
 
@@ -107,7 +102,7 @@ func (t trial) run(ctx context.Context, o options) (r figures.Failover, err erro
 		return r, err
 	}
 	defer remove()
-	s := &site{dir: dir, rtt: t.RTT, clientPort: frontPort}
+	s := &site{dir: dir, rtt: t.RTT}
 	s.net, err = localnet.New(append(nodes(), front))
 	if err != nil {
 		return r, err
@@ -116,7 +111,7 @@ func (t trial) run(ctx context.Context, o options) (r figures.Failover, err erro
 	s.net.Rule(s.fate)
 	var sys system = &healerCluster{site: s, opts: o, system: t.system}
 	if !figures.IsHealer(t.system) {
-		sys = &patroniCluster{site: s, major: o.major, lowest: t.system != figures.PatroniDefault, synchronous: figures.Waits(t.system)}
+		sys = &patroniCluster{site: s, major: o.major, synchronous: figures.Waits(t.system)}
 	}
 	defer func() {
 		if err != nil {
@@ -153,11 +148,6 @@ func (t trial) measure(ctx context.Context, s *site, sys system) (figures.Failov
 	// Until HAProxy has checked every server, it may send clients to any.
 	if err := postgres.Pause(ctx, 4*haproxy.DefaultInterval); err != nil {
 		return figures.Failover{}, err
-	}
-	if figures.Pooled(t.system) {
-		if err := s.startPooler(t.system); err != nil {
-			return figures.Failover{}, err
-		}
 	}
 	load := startLoad(ctx, s)
 	defer load.stop()

@@ -1,7 +1,6 @@
 package figures
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,28 +12,23 @@ import (
 // Clients is a file of make bench-clients.
 type Clients struct {
 	Failovers []Failover `json:"failovers"`
-	Speeds    []Speed    `json:"speeds"`
 	Stalls    []Stalls   `json:"stalls"`
 }
 
 // The systems that are measured.
 const (
-	Healer         = "healer"
-	PatroniLowest  = "patroni-lowest"
-	PatroniDefault = "patroni"
-	HealerQuorum   = "healer-quorum"
-	// HealerPrimary has one writer too, so its agents confirm commits.
+	Healer        = "healer"
+	PatroniLowest = "patroni-lowest"
+	HealerQuorum  = "healer-quorum"
+	// HealerPrimary is HealerQuorum with one writer.
 	HealerPrimary = "healer-primary"
-	// HealerPooled is HealerPrimary behind PgBouncer, and HealerPooledTuned the same with shorter timeouts.
-	HealerPooled      = "healer-pgbouncer"
-	HealerPooledTuned = "healer-pgbouncer-tuned"
 	// PatroniSync has the lowest timeouts too.
 	PatroniSync = "patroni-sync"
 )
 
 // Systems returns them in the order of the tables.
 func Systems() []string {
-	return []string{Healer, PatroniLowest, PatroniDefault, HealerPrimary, HealerQuorum, PatroniSync, HealerPooled, HealerPooledTuned}
+	return []string{Healer, PatroniLowest, HealerPrimary, HealerQuorum, PatroniSync}
 }
 
 // IsHealer reports whether a system is one of Healer's.
@@ -45,14 +39,10 @@ func Waits(system string) bool {
 	return system == HealerQuorum || system == HealerPrimary || system == PatroniSync
 }
 
-// Pooled reports whether the clients of a system connect through PgBouncer.
-func Pooled(system string) bool { return system == HealerPooled || system == HealerPooledTuned }
-
 func title(system string) string {
 	return map[string]string{
-		Healer: "Healer", PatroniLowest: "Patroni, lowest timeouts", PatroniDefault: "Patroni, defaults",
-		HealerPooled: "defaults", HealerPooledTuned: "shorter timeouts",
-		HealerPrimary: "Healer, `writers: primary`", HealerQuorum: "Healer", PatroniSync: "Patroni", Physical: "physical standbys", HealerShared: "Healer, `wal_writer_delay = 1ms`",
+		Healer: "Healer", PatroniLowest: "Patroni, lowest timeouts",
+		HealerPrimary: "Healer, `writers: primary`", HealerQuorum: "Healer", PatroniSync: "Patroni",
 	}[system]
 }
 
@@ -100,12 +90,6 @@ func (c Clients) QuorumTable() string {
 		"|---|---|---:|---:|---:|---:|---:|\n", failoverRows(c.Failovers, true))
 }
 
-// PoolerTable has those behind PgBouncer.
-func (c Clients) PoolerTable() string {
-	return table("| the primary | PgBouncer has | runs | no write for, s | longest run, s | commits acknowledged | of these lost |\n"+
-		"|---|---|---:|---:|---:|---:|---:|\n", poolerRows(c.Failovers))
-}
-
 // failoverRows has a row for each case and system, with the median time and the sums of the rest.
 func failoverRows(all []Failover, synchronous bool) string {
 	var b strings.Builder
@@ -113,7 +97,7 @@ func failoverRows(all []Failover, synchronous bool) string {
 		own := 0.0
 		for _, system := range Systems() {
 			runs := runsOf(all, system, c)
-			if len(runs) == 0 || Pooled(system) || Waits(system) != synchronous {
+			if len(runs) == 0 || Waits(system) != synchronous {
 				continue
 			}
 			seconds, ratio := median(runs, func(r Failover) float64 { return r.Seconds }), ""
@@ -123,22 +107,6 @@ func failoverRows(all []Failover, synchronous bool) string {
 				ratio = fmt.Sprintf("%.0f", seconds/own)
 			}
 			fmt.Fprintf(&b, "| %s | %s | %d | %.2f | %s | %s |\n", c.title, title(system), len(runs), seconds, ratio, losses(runs, synchronous))
-		}
-	}
-	return b.String()
-}
-
-// poolerRows has the longest run too, because a pause depends on whether PgBouncer happens to connect while there is no primary.
-func poolerRows(all []Failover) string {
-	var b strings.Builder
-	for _, c := range Scenarios() {
-		for _, system := range Systems() {
-			runs := runsOf(all, system, c)
-			if len(runs) == 0 || !Pooled(system) {
-				continue
-			}
-			slices.SortFunc(runs, func(a, b Failover) int { return cmp.Compare(a.Seconds, b.Seconds) })
-			fmt.Fprintf(&b, "| %s | %s | %d | %.2f | %.2f | %s |\n", c.title, title(system), len(runs), median(runs, func(r Failover) float64 { return r.Seconds }), runs[len(runs)-1].Seconds, losses(runs, true))
 		}
 	}
 	return b.String()

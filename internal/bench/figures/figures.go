@@ -92,8 +92,6 @@ func source(mark string) (string, writer) {
 	}{
 		"clients":   {"clients.json", marked(mark, Clients.FailoverTable)},
 		"quorum":    {"clients.json", marked(mark, Clients.QuorumTable)},
-		"commit":    {"clients.json", marked(mark, Clients.SpeedTable)},
-		"pgbouncer": {"pgbouncer.json", marked(mark, Clients.PoolerTable)},
 		"stalls":    {"stalls.json", marked(mark, Clients.StallsTable)},
 		"failover":  {"failover.json", marked(mark, Promotions.Table)},
 		"load":      {"verify.json", marked(mark, Verify.LoadTable)},
