@@ -226,58 +226,43 @@ chaos-soak: build postgres ## Make 300 runs and keep their results: ARGS="--runs
 
 .PHONY: bench-rescue
 bench-rescue: postgres ## Race the replay of gaps against PostgreSQL's own: ARGS="-scale 0.1" for a quick look
-	go run ./internal/bench/rescue $(ARGS)
-
-# What ARGS="-run 'TestFull/runs/healer_9'" leaves out stays as it was.
-.PHONY: sim-detect
-sim-detect: ## Simulate detection in clusters of 3 to 257 members: figures, table and picture
-	go test ./detector/gossip/sim -count 1 -timeout 4h -run TestFull $(ARGS) -args -full $(CURDIR)/bench/out -doc $(CURDIR)/bench/detection.md
+	$(call go,run) ./internal/bench/rescue $(ARGS)
 
 .PHONY: bench-heal
-bench-heal: build postgres ## Kill a node 100 times and time the healing: ARGS="-runs 10" for a quick look, "-rtt 80ms -touched 200" between regions
-	go run ./internal/bench/heal $(ARGS)
-
-.PHONY: bench-peer
-bench-peer: build postgres ## Race a whole healing against pgEdge ACE, with tables of three sizes: ACE=/path/to/ace, ARGS as for bench-heal
-	go run ./internal/bench/heal -filled 200000,2000000,20000000 -runs 3 -kill n1 -out bench/out/peer.json -ace "$(ACE)" $(ARGS)
+bench-heal: build postgres ## Kill nodes and time the healing, beside pgEdge ACE if it is named: ACE=/path/to/ace, ARGS="-runs 1" for a quick look
+	$(call go,run) ./internal/bench/heal -ace "$(ACE)" $(ARGS)
 
 .PHONY: chaos-docs
-chaos-docs: ## Put the results of a chaos soak into bench/chaos.md: RESULTS="soak.jsonl ..."
-	go run ./internal/bench/chaos -docs bench/chaos.md -svg bench/chaos.svg $(RESULTS)
+chaos-docs: ## Write the tables of bench/chaos.md, and all others, from the files in bench/out
+	$(call go,run) ./internal/bench/publish
 
 .PHONY: chaos-mutants
 chaos-mutants: postgres ## Soak agents with deliberate bugs until a checker finds each: ARGS="-only no_origin -runs 10"
-	go run ./internal/bench/mutants -docs bench/chaos.md $(ARGS)
-
-.PHONY: bench-failover
-bench-failover: build postgres ## Promote standbys without their last rows, and time how they are taken back: ARGS="-rows 200000 -runs 1" for a quick look
-	go run ./internal/bench/failover $(ARGS)
+	$(call go,run) ./internal/bench/mutants $(ARGS)
 
 .PHONY: bench-clients
 bench-clients: build postgres ## Time how long clients behind HAProxy cannot write, beside Patroni; as root: ARGS="-systems healer -runs 1" for a quick look
-	go run ./internal/bench/clients $(ARGS)
+	$(call go,run) ./internal/bench/clients $(ARGS)
 
 .PHONY: bench-detect
-bench-detect: build postgres ## Time the detection of failures, beside plain memberlist: ARGS="-trials 10 -load 1m -only kill"
-	mkdir -p bin
-	go build -o bin/bench-detect ./internal/bench/detect
-	bin/bench-detect $(ARGS)
+bench-detect: build postgres ## Time the detection of failures, beside plain memberlist: as root, ARGS="-trials 1 -only SIGKILL" for a quick look
+	$(call go,run) ./internal/bench/detect $(ARGS)
 
 .PHONY: bench-idle
 bench-idle: build postgres ## Measure what Healer costs a cluster in which nothing happens: ARGS="-nodes 3 -for 20s" for a quick look
-	go run ./internal/bench/idle $(ARGS)
+	$(call go,run) ./internal/bench/idle $(ARGS)
 
 .PHONY: bench-writers
-bench-writers: build postgres ## Measure clients on all nodes, without agents and with them: ARGS="-seconds 2 -rows 10000" for a quick look
-	go run ./internal/bench/writers $(ARGS)
+bench-writers: build postgres ## Measure clients on all nodes, without agents and with them: ARGS="-runs 1 -seconds 2 -rows 10000" for a quick look
+	$(call go,run) ./internal/bench/writers $(ARGS)
 
 .PHONY: bench-ddl
-bench-ddl: build postgres ## Time recorded schema changes, their lock on all nodes, and what the event triggers cost temporary tables: ARGS="-tables 10 -runs 1" for a quick look
-	go run ./internal/bench/ddl $(ARGS)
+bench-ddl: build postgres ## Time migrations beside writers on all nodes: ARGS="-runs 1" for a quick look
+	$(call go,run) ./internal/bench/ddl $(ARGS)
 
 .PHONY: bench-verify
-bench-verify: build postgres ## Time the comparison of a table, and what agents cost under load; beside pgEdge ACE if it is named: ACE=/path/to/ace
-	go run ./internal/bench/verify -ace "$(ACE)" $(ARGS)
+bench-verify: build postgres ## Time the comparison of a table, beside pgEdge ACE if it is named: ACE=/path/to/ace
+	$(call go,run) ./internal/bench/verify -ace "$(ACE)" $(ARGS)
 
 # With the flags of make build, so that the packages are compiled already.
 .PHONY: lint

@@ -19,6 +19,11 @@ type Result struct {
 	Name  string `json:"name,omitempty"`
 	Plot  string `json:"plot,omitempty"`
 	Nodes int    `json:"nodes"`
+	// Version and Revision are the release and the commit of the agents' program, as far as it knows them.
+	Version  string `json:"version,omitempty"`
+	Revision string `json:"revision,omitempty"`
+	// Configuration has the lines that the scenario adds to the agents' file; none for a bare file.
+	Configuration string `json:"configuration"`
 	// PG is PostgreSQL's major version. If the nodes have several, it is the oldest, and
 	// Majors has those of n1, n2 and so on.
 	PG     int   `json:"pg"`
@@ -74,6 +79,8 @@ type Result struct {
 	// Load is the machine's load average of the minute in which the run ended; 0 if
 	// unknown.
 	Load float64 `json:"load,omitempty"`
+	// Cores is how many the machine has.
+	Cores int `json:"cores,omitempty"`
 	// UsedBefore and UsedAfter are what the agents used at rest before and after a run that measures that.
 	UsedBefore []history.Usage `json:"used_before,omitempty"`
 	UsedAfter  []history.Usage `json:"used_after,omitempty"`

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -283,7 +284,9 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 			k.close()
 			continue
 		}
+		program := l.Build(ctx)
 		line := report.Result{
+			Version: program.Version, Revision: program.Revision, Configuration: settings(s), Cores: runtime.NumCPU(),
 			Seed: s.Seed, Name: s.Name, Engine: s.Engine, Nodes: s.Nodes, Faults: []string{}, Violations: []check.Violation{},
 			Epoch: s.Epoch, DDLTriggers: s.DDLTriggers, RoundTripMS: s.RoundTrip.Milliseconds(), NeedsPerson: out.Run.NeedsPerson, Decisions: out.Run.Decisions,
 			RTOMS: out.RTO, Healings: out.Healings, Transactions: len(out.Run.Transactions), TookMS: time.Since(begin).Milliseconds(), Load: chaoslab.Load(), Skipped: out.Skipped,

@@ -2,6 +2,7 @@ package chaoslab
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +12,7 @@ import (
 	"strings"
 
 	"healer/chaos/history"
+	"healer/internal/build"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/repair/repairs"
 	"healer/internal/data/repair/repairs/saved"
@@ -52,6 +54,15 @@ func (l *Lab) output(ctx context.Context, args ...string) (string, error) {
 		return "", fmt.Errorf("healer %s: %w: %s", strings.Join(args, " "), err, said.String())
 	}
 	return string(out), nil
+}
+
+// Build describes the agents' program. It is empty for one that does not say, such as a wrapper: its run still counts.
+func (l *Lab) Build(ctx context.Context) (info build.Info) {
+	said, err := l.output(ctx, "version", "-o", "json")
+	if err != nil || json.Unmarshal([]byte(said), &info) != nil {
+		return build.Info{}
+	}
+	return info
 }
 
 // Operated returns the commands of Operate with what they printed.

@@ -76,13 +76,10 @@ func New(ctx context.Context, program, dir string, names []string, dsn func(name
 
 // Diff compares a table on all nodes. It returns how long that took, and the file with the
 // differences, empty when there are none.
-func (a *ACE) Diff(ctx context.Context, table string, nodes ...string) (took time.Duration, report string, err error) {
+func (a *ACE) Diff(ctx context.Context, table string) (took time.Duration, report string, err error) {
 	// One worker for each core, because more do not help, and the extension that it needs
 	// in the databases.
 	args := []string{"table-diff", "--concurrency-factor", "1", "--ensure-pgcrypto"}
-	if len(nodes) > 0 {
-		args = append(args, "--nodes", strings.Join(nodes, ","))
-	}
 	took, said, err := a.run(ctx, append(args, cluster, table)...)
 	if err != nil {
 		return took, "", err

@@ -50,11 +50,6 @@ func StartAgents(ctx context.Context, c *localcluster.Cluster) error {
 	return localcluster.AwaitWithin(ctx, settleLimit, c.Healthy)
 }
 
-// Await waits until each agent reports what is wanted.
-func Await(ctx context.Context, c *localcluster.Cluster, wanted localcluster.Condition) error {
-	return localcluster.AwaitWithin(ctx, settleLimit, func(ctx context.Context) error { return c.Reports(ctx, wanted) })
-}
-
 // AwaitRecording waits until the agents have switched the triggers on.
 func AwaitRecording(ctx context.Context, mesh *localpg.Mesh) error {
 	return localcluster.AwaitWithin(ctx, settleLimit, func(ctx context.Context) error {
@@ -65,4 +60,16 @@ func AwaitRecording(ctx context.Context, mesh *localpg.Mesh) error {
 		}
 		return nil
 	})
+}
+
+// AgentMemory returns the most resident memory that any of the agents has had, in MiB.
+func AgentMemory(c *localcluster.Cluster) (most float64, _ error) {
+	for _, a := range c.Agents() {
+		peak, err := PeakMemory(a.PID())
+		if err != nil {
+			return 0, err
+		}
+		most = max(most, peak)
+	}
+	return most, nil
 }

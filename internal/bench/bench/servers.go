@@ -9,14 +9,18 @@ import (
 	"healer/internal/lab/localpg"
 )
 
-// tablesSQL makes all tables but the first.
-const tablesSQL = `DO $$ BEGIN FOR i IN 2..%d LOOP EXECUTE format('create table item%%s (id bigint primary key, n int)', i); COMMIT; END LOOP; END $$`
+// MoreTables makes so many empty tables, each in its own transaction, which holds its locks.
+func MoreTables(n int) string {
+	return fmt.Sprintf(`DO $$ BEGIN FOR i IN 1..%d LOOP
+		EXECUTE format('create table item%%s (id bigint primary key, n int)', i); COMMIT; END LOOP; END $$`, n)
+}
 
 // WithTables describes a mesh with so many tables, of which the first is item. It has PostgreSQL's own values of the settings that localpg
 // changes. Autovacuum is off: in the first minutes it writes statistics of what was created, and nobody is to write.
 func WithTables(nodes, major, tables int) localpg.Options {
 	return localpg.Options{
-		Nodes: nodes, Major: major, Load: []string{"create table item (id bigint primary key, pad text)", fmt.Sprintf(tablesSQL, tables)},
+		Nodes: nodes, Major: major,
+		Load: []string{"create table item (id bigint primary key, pad text)", MoreTables(tables - 1)},
 		Conf: map[string]string{
 			"autovacuum": "off", "log_replication_commands": "off", "wal_writer_delay": "200ms", "wal_receiver_status_interval": "10s",
 			"wal_retrieve_retry_interval": "5s", "wal_sender_timeout": "60s", "wal_receiver_timeout": "60s", "shared_buffers": "128MB",

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -39,9 +38,9 @@ func migrations() []migration {
 	}
 }
 
-// runLock measures migrations beside writers on all nodes. Replication and the agents' sessions are delayed.
-func runLock(ctx context.Context, o options, out io.Writer) (err error) {
-	servers := bench.WithTables(nodes, o.major, 1)
+// measure times migrations beside writers on all nodes. Replication and the agents' sessions are delayed.
+func measure(ctx context.Context, o options) (_ figures.Locks, err error) {
+	servers := bench.WithTables(nodes, 0, o.tables)
 	servers.Links = true
 	for i := range 2 * len(migrations()) * o.runs {
 		servers.Load = append(servers.Load, fmt.Sprintf(productsSQL, products(i), nodes*rowsEach-1))
@@ -52,26 +51,25 @@ func runLock(ctx context.Context, o options, out io.Writer) (err error) {
 	agents.View = far.View
 	c, err := localcluster.Start(ctx, servers, agents)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
 	if err := far.Spread(c.Mesh, o.rtt); err != nil {
-		return err
+		return nil, err
 	}
 	if err := bench.StartAgents(ctx, c); err != nil {
-		return err
+		return nil, err
 	}
 	all := make(figures.Locks, len(migrations()))
 	for i, m := range migrations() {
 		all[i].Kind = m.name
 		for run := range o.runs {
 			if err := m.measure(ctx, &all[i], c.Mesh, i*o.runs+run); err != nil {
-				return fmt.Errorf("%s: %w", m.name, err)
+				return nil, fmt.Errorf("%s: %w", m.name, err)
 			}
 		}
 	}
-	figures.Print(out, all.Table())
-	return figures.Save(o.lockJSON, o.setup, all)
+	return all, nil
 }
 
 func products(number int) string { return fmt.Sprintf("product%d", number) }
@@ -100,7 +98,7 @@ func (m migration) measure(ctx context.Context, l *figures.Lock, mesh *localpg.M
 		if err := mesh.Exec(running, mesh.Names()[run%nodes], fmt.Sprintf(m.sql, table)); err != nil {
 			return err
 		}
-		l.Committed = append(l.Committed, milliseconds(time.Since(sent)))
+		l.Committed = append(l.Committed, bench.Milliseconds(time.Since(sent)))
 		return postgres.Pause(running, watchFor)
 	})
 	if err := errors.Join(group.Wait(), mesh.WaitCaughtUp(ctx)); err != nil {
@@ -112,7 +110,7 @@ func (m migration) measure(ctx context.Context, l *figures.Lock, mesh *localpg.M
 		if err != nil {
 			return err
 		}
-		longest[s.table] = max(longest[s.table], milliseconds(s.longest))
+		longest[s.table] = max(longest[s.table], bench.Milliseconds(s.longest))
 		l.Writes += s.writes
 		l.Failed += s.failed
 		l.Wrong += wrong + s.mixed
@@ -144,7 +142,7 @@ func (s *seller) sell(ctx context.Context, server *localpg.Server, stop <-chan s
 		select {
 		case <-stop:
 			return nil
-		case <-time.After(beatEvery):
+		case <-time.After(writeEvery):
 		}
 		row := s.writes % rowsEach
 		var mixed int

@@ -4,174 +4,149 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
+	"math/rand/v2"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"healer/internal/bench/bench"
 	"healer/internal/bench/figures"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localnet"
 	"healer/internal/lab/localpg"
+	"healer/postgres"
 )
 
-// lab has real servers, clusters of agents that watch them, and groups of plain
-// memberlist members next to these.
-type lab struct {
-	o        options
-	dir      string
-	nodes    []string
-	mesh     *localpg.Mesh
-	net      *localnet.Network // nil on the loopback
-	clusters []*agents
-	members  members
-	cancel   context.CancelFunc
-}
-
-// network has the host of each node; none on the loopback.
-type network map[string]*localnet.Host
-
-// serverPort is the servers' port on their hosts.
-const serverPort = 5432
-
-// settleLimit limits how long a lab may take to become healthy; seeLimit how long the
-// detection of a fault may take.
 const (
-	settleLimit = 90 * time.Second
-	seeLimit    = 60 * time.Second
+	// harmlessFor is how long a fault lasts that takes nothing away.
+	harmlessFor = 5 * time.Second
+	// watchAfter is how long verdicts count after a fault: an agent that wakes up must not accuse the others either.
+	watchAfter = 1500 * time.Millisecond
+	// limit bounds each wait.
+	limit = 90 * time.Second
+	// These ports are those on a host.
+	serverPort, apiPort = 5432, 8081
 )
 
-// newLab starts a lab. virtual gives each node its own host on a network that can fail;
-// groups is the number of plain groups of each kind.
-func newLab(ctx context.Context, o options, clusters, groups int, virtual bool) (_ *lab, err error) {
-	l := &lab{o: o, nodes: []string{"n1", "n2", "n3"}}
-	ctx, l.cancel = context.WithCancel(ctx)
-	defer func() {
+func nodes() []string { return []string{"n1", "n2", "n3"} }
+
+// lab is a cluster in which one fault is tried, with plain members beside the agents.
+type lab struct {
+	*localcluster.Cluster
+
+	fault   fault
+	net     *localnet.Network // nil on the loopback
+	members []*member
+	groups  []group
+	result  figures.Detection
+}
+
+func (l *lab) start(ctx context.Context, program string) (err error) {
+	agents := bench.Agents(program)
+	if l.fault.network {
+		l.net, err = localnet.New(nodes())
 		if err != nil {
-			err = errors.Join(err, l.close())
+			return err
 		}
-	}()
-	l.dir, err = os.MkdirTemp("", "healer-detect-")
+		agents.View = l.view
+		agents.Enter = func(node string) error { return errors.Join(l.net.Host(node).Enter(), bench.AsService(node)) }
+	}
+	servers := localpg.Options{Names: nodes(), Links: true, Schema: []string{"create table item (id int primary key)"}}
+	l.Cluster, err = localcluster.Start(ctx, servers, agents)
 	if err != nil {
-		return nil, err
-	}
-	l.mesh, err = localpg.StartMesh(ctx, localpg.Options{
-		Names: l.nodes, Conf: map[string]string{"max_connections": "600"},
-	})
-	if err != nil {
-		return nil, err
-	}
-	hosts := network{}
-	if virtual {
-		l.net, err = localnet.New(l.nodes)
-		if err != nil {
-			return nil, err
-		}
-		for _, n := range l.nodes {
-			hosts[n] = l.net.Host(n)
-			if err := hosts[n].Serve(ctx, fmt.Sprintf("%s:%d", hosts[n].Addr(), serverPort), l.mesh.Node(n).Addr()); err != nil {
-				return nil, fmt.Errorf("host %s: %w", n, err)
-			}
-		}
-	}
-	if err := l.startAgents(ctx, clusters, hosts); err != nil {
-		return nil, err
-	}
-	if groups > 0 {
-		// Their ports are chosen once the agents have theirs.
-		if err := l.settled(ctx); err != nil {
-			return nil, err
-		}
-		if err := l.startMembers(ctx, hosts, 2*groups); err != nil {
-			return nil, err
-		}
-	}
-	return l, l.settled(ctx)
-}
-
-func (l *lab) startAgents(ctx context.Context, clusters int, hosts network) error {
-	for i := range clusters {
-		a, err := newAgents(ctx, l.o, i, l.mesh, hosts)
-		if err != nil {
-			return err
-		}
-		l.clusters = append(l.clusters, a)
-		for _, n := range l.nodes {
-			if err := a.start(n); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// settled waits until all nodes are up according to all observers.
-func (l *lab) settled(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, settleLimit)
-	defer cancel()
-	for _, a := range l.clusters {
-		if _, err := a.all(ctx, l.nodes, l.nodes, up); err != nil {
-			return err
-		}
-	}
-	return l.members.settled(ctx)
-}
-
-func (l *lab) reset() {
-	for _, a := range l.clusters {
-		a.reset()
-	}
-	l.members.reset()
-}
-
-// seen waits until the given agents of each cluster have judged the victim failed, and adds the trial.
-func (l *lab) seen(ctx context.Context, r *figures.Detection, victim string, agents []string, since time.Time) error {
-	ctx, cancel := context.WithTimeout(ctx, seeLimit)
-	defer cancel()
-	g, ctx := errgroup.WithContext(ctx)
-	samples := make([]float64, len(l.clusters))
-	for i, a := range l.clusters {
-		g.Go(func() error {
-			at, err := a.all(ctx, agents, []string{victim}, failed)
-			samples[i] = bench.Milliseconds(at.Sub(since))
-			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
 		return err
 	}
-	r.Samples = append(r.Samples, samples...)
-	l.tally(r, victim, since)
+	logs := map[string]string{}
+	for _, node := range nodes() {
+		logs[node] = l.Agent(node).Log()
+		if err := l.place(ctx, node); err != nil {
+			return err
+		}
+	}
+	l.groups = []group{{logs, &l.result.Healer}}
+	if err := bench.StartAgents(ctx, l.Cluster); err != nil || l.fault.lost == server {
+		return err
+	}
+	return errors.Join(l.addMembers(ctx, lan, &l.result.LAN), l.addMembers(ctx, tuned, &l.result.Tuned))
+}
+
+// place has a node's server answer on its host, and its agent answer the bench.
+func (l *lab) place(ctx context.Context, node string) error {
+	if l.net == nil {
+		return nil
+	}
+	return errors.Join(
+		l.net.Host(node).Serve(ctx, l.onHost(node, serverPort), l.Mesh.Node(node).Addr()),
+		l.net.Host(node).Expose(ctx, l.Addr(node).API, l.onHost(node, apiPort)),
+	)
+}
+
+func (l *lab) onHost(node string, port int) string {
+	return fmt.Sprintf("%s:%d", l.net.Host(node).Addr(), port)
+}
+
+func (l *lab) view(_ string, a localcluster.Address) localcluster.Address {
+	a.DSN += fmt.Sprintf(" host=%s port=%d", l.net.Host(a.Node).Addr(), serverPort) // the last values count
+	a.Gossip, a.API = l.onHost(a.Node, 7941), l.onHost(a.Node, apiPort)
+	a.NATS, a.Route = l.onHost(a.Node, 4222), l.onHost(a.Node, 6222)
+	return a
+}
+
+// trial makes the fault once, and returns when the cluster is healthy again.
+func (l *lab) trial(ctx context.Context, victim string) error {
+	// So that the fault happens anywhere between two probes.
+	if err := postgres.Pause(ctx, rand.N(time.Second)); err != nil { //nolint:gosec // no secret
+		return err
+	}
+	began := time.Now().Truncate(time.Millisecond) // as in the logs
+	lost := ""
+	watch := func() error { return postgres.Pause(ctx, harmlessFor) }
+	if l.fault.lost != nothing {
+		lost = victim
+		watch = func() error { return l.timeVerdicts(ctx, victim, began) }
+	}
+	if err := errors.Join(l.fault.inject(ctx, l, victim, watch), postgres.Pause(ctx, watchAfter)); err != nil {
+		return err
+	}
+	if err := localcluster.AwaitWithin(ctx, limit, l.Healthy); err != nil {
+		return err
+	}
+	for _, g := range l.groups {
+		if err := errors.Join(g.awaitUp(ctx), g.tally(lost, began)); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
-// tally adds a trial of every cluster, and of every plain group: whether it judged a node
-// failed that had not.
-func (l *lab) tally(r *figures.Detection, victim string, since time.Time) {
-	for _, a := range l.clusters {
-		r.Trials++
-		if a.wrong(victim, since) {
-			r.Wrong++
-			fmt.Fprintf(l.o.log, "  WRONG in %s: %+v\n", a.name, a.failures)
-		}
+// timeVerdicts waits until all surviving observers have judged the victim failed.
+func (l *lab) timeVerdicts(ctx context.Context, victim string, began time.Time) error {
+	survivors := nodes()
+	if l.fault.lost == host {
+		survivors = bench.Others(survivors, victim)
 	}
-	l.members.tally(r, victim, since)
+	for _, g := range l.groups {
+		at, err := g.await(ctx, survivors, victim, failed)
+		if err != nil {
+			return err
+		}
+		if at.Before(began) {
+			return fmt.Errorf("%s was judged failed before the fault", victim)
+		}
+		g.outcome.Samples = append(g.outcome.Samples, bench.Milliseconds(at.Sub(began)))
+	}
+	return nil
 }
 
 func (l *lab) close() error {
-	var err error
-	for _, a := range l.clusters {
-		a.killAll()
-		err = errors.Join(err, a.cluster.Close())
+	for _, m := range l.members {
+		if m.program != nil {
+			m.program.Kill()
+		}
 	}
-	l.members.killAll()
-	l.cancel()
 	if l.net != nil {
-		l.net.Close()
+		defer l.net.Close()
 	}
-	if l.mesh != nil {
-		err = errors.Join(err, l.mesh.Close())
+	if l.Cluster == nil {
+		return nil
 	}
-	return errors.Join(err, os.RemoveAll(filepath.Clean(l.dir)))
+	return l.Close()
 }

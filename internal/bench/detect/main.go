@@ -1,6 +1,5 @@
-// Command detect measures how soon agents see a failure, and how often they report one
-// that is none. It uses real servers and real agent processes on this machine, and plain
-// memberlist for comparison.
+// Command detect measures how soon agents see a failure, and how often they report one that is none. Plain memberlist
+// meets the same faults beside them. Those of the network need root.
 package main
 
 import (
@@ -9,109 +8,70 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"slices"
 	"strings"
-	"time"
 
 	"healer/internal/bench/bench"
 	"healer/internal/bench/figures"
 )
 
 type options struct {
-	trials   int
-	only     string
-	resume   bool
-	clusters int
-	load     time.Duration
-	out      string
-	healer   string
-
-	// For child processes of this program.
-	member string
-	burn   bool
-
-	self string
-	log  io.Writer
+	trials              int
+	only, program, json string
 }
 
 func main() { bench.Main(run) }
 
-func run(ctx context.Context, args []string, out io.Writer) (err error) {
-	o := options{log: out}
+func run(ctx context.Context, args []string, out io.Writer) error {
+	if len(args) > 2 && args[0] == memberCommand {
+		return runMember(ctx, args[1], args[2], args[3:], out)
+	}
+	var o options
 	flags := flag.NewFlagSet("detect", flag.ContinueOnError)
-	flags.IntVar(&o.trials, "trials", 100, "the trials of each case, at least")
-	flags.StringVar(&o.only, "only", "", "the cases whose names contain one of these, with commas")
-	flags.BoolVar(&o.resume, "resume", false, "leave out the cases that the file of results has with enough trials")
-	flags.IntVar(&o.clusters, "clusters", 4, "the clusters of agents that see one fault, where it is not a death")
-	flags.DurationVar(&o.load, "load", 10*time.Minute, "for how long the cores are loaded")
-	flags.StringVar(&o.out, "out", "bench/out/detect.json", "the file of the results; cases that are not measured stay in it")
-	flags.StringVar(&o.healer, "healer", "bin/healer", "the program to measure")
-	flags.StringVar(&o.member, "member", "", "for this program's own use")
-	flags.BoolVar(&o.burn, "burn", false, "for this program's own use")
+	flags.IntVar(&o.trials, "trials", 5, "how often each fault is made, on the nodes in turn")
+	flags.StringVar(&o.only, "only", "", "make the faults whose names contain this")
+	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
+	flags.StringVar(&o.json, "out", "bench/out/detect.json", "the file for the results")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	switch {
-	case o.burn:
-		return spin(ctx)
-	case o.member != "":
-		return runMembers(ctx, o.member, out)
+	if o.trials < 1 {
+		return fmt.Errorf("-trials %d: give at least 1", o.trials)
 	}
-	o.self, err = os.Executable()
+	setup, err := bench.Describe(ctx, args, o.program, 0, bench.InitSettings)
 	if err != nil {
 		return err
 	}
-	if _, err := os.Stat(o.healer); err != nil {
-		return fmt.Errorf("the program to measure: %w (make build makes it; -healer names another)", err)
-	}
-	b, err := bench.ReadJSON[figures.Detections](o.out)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := measure(ctx, o, &b); err != nil {
-		return err
-	}
-	fmt.Fprint(out, "\n", b.Table())
-	return nil
-}
-
-// measure runs the cases, one after another, and writes the file after each. When a case
-// fails, the others still run.
-func measure(ctx context.Context, o options, b *figures.Detections) error {
-	var failed []string
-	for _, c := range cases() {
-		enough := func(old figures.Detection) bool { return old.Name == c.name && old.Trials >= o.trials }
-		if !wanted(o.only, c.name) || (o.resume && slices.ContainsFunc(b.Cases, enough)) {
+	var all figures.Detections
+	for _, f := range faults() {
+		if !strings.Contains(f.name, o.only) {
 			continue
 		}
-		fmt.Fprintf(o.log, "%s %s ...\n", time.Now().Format(time.TimeOnly), c.name)
-		r := figures.Detection{Name: c.name}
-		if err := c.run(ctx, o, &r); err != nil {
-			fmt.Fprintf(o.log, "  FAILED: %v\n", err)
-			failed = append(failed, c.name)
-			if ctx.Err() != nil {
-				break
-			}
-			continue
+		r, err := measure(ctx, o, f)
+		if err != nil {
+			return fmt.Errorf("%s: %w", f.name, err)
 		}
-		for _, f := range []*figures.Outcome{&r.Outcome, r.Lan, r.Tuned} {
-			conclude(f)
-		}
-		fmt.Fprintf(o.log, "  %s", r.Row())
-		put(b, r)
-		if err := bench.WriteJSON(o.out, b); err != nil {
-			return err
-		}
+		fmt.Fprint(out, r.Row())
+		all = append(all, r)
 	}
-	if len(failed) > 0 {
-		return fmt.Errorf("not measured: %s; -resume measures what is missing", strings.Join(failed, ", "))
+	if len(all) == 0 {
+		return fmt.Errorf("-only %s: no fault has that in its name", o.only)
 	}
-	return nil
+	figures.Print(out, all.Table())
+	return figures.Save(o.json, setup, all)
 }
 
-// wanted is true of every name if only is empty.
-func wanted(only, name string) bool {
-	return slices.ContainsFunc(strings.Split(only, ","), func(part string) bool { return strings.Contains(name, part) })
+func measure(ctx context.Context, o options, f fault) (_ figures.Detection, err error) {
+	ctx, cancel := context.WithCancel(ctx) // ends the hosts' proxies
+	defer cancel()
+	l := &lab{fault: f, result: figures.Detection{Name: f.name}}
+	defer func() { err = errors.Join(err, l.close()) }()
+	if err := l.start(ctx, o.program); err != nil {
+		return l.result, err
+	}
+	for i := range o.trials {
+		if err := l.trial(ctx, nodes()[i%len(nodes())]); err != nil {
+			return l.result, fmt.Errorf("trial %d: %w%s", i+1, err, l.Tails(20))
+		}
+	}
+	return l.result, nil
 }

@@ -1,79 +1,119 @@
 package figures
 
 import (
+	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 
 	"healer/chaos/report"
 	"healer/internal/bench/bench"
 	"healer/internal/lab/mutants"
 )
 
-// ReadMutants reads the file of make chaos-mutants; there are no results if it is missing.
-func ReadMutants(path string) ([]report.Caught, error) {
-	f, err := os.Open(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
-	}
+// Mutant is a line in the file of make chaos-mutants. Each has its setup, because bugs can be tried one at a time.
+type Mutant struct {
+	report.Caught
+
+	Setup bench.Setup `json:"setup"`
+}
+
+// ReadLines reads a file of JSON lines.
+func ReadLines[T any](file string) (all []T, _ error) {
+	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }()
-	var all []report.Caught
-	for dec := json.NewDecoder(f); ; {
-		var c report.Caught
-		if err := dec.Decode(&c); errors.Is(err, io.EOF) {
-			return all, nil
-		} else if err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
+	for line := range bytes.Lines(text) {
+		var result T
+		if err := json.Unmarshal(line, &result); err != nil {
+			return nil, fmt.Errorf("%s, line %d: %w", file, len(all)+1, err)
 		}
-		all = append(all, c)
-	}
-}
-
-// WriteMutants replaces the table of deliberate bugs in a page.
-func WriteMutants(page string, results []report.Caught) error {
-	place := func(c report.Caught) int {
-		return slices.IndexFunc(mutants.All(), func(m mutants.Mutant) bool { return m.Name == c.Mutant })
-	}
-	return report.RewriteMutants(page, slices.SortedStableFunc(slices.Values(results), func(a, b report.Caught) int { return place(a) - place(b) }))
-}
-
-func rewriteMutants(page, file string) error {
-	results, err := ReadMutants(file)
-	if err != nil {
-		return err
-	}
-	return WriteMutants(page, results)
-}
-
-// rewriteRuns replaces the tables of a series of chaos runs, and the picture of the soak.
-func rewriteRuns(page, file string) error {
-	results, err := ReadRuns(file)
-	if err != nil {
-		return err
-	}
-	if err := report.Rewrite(page, results); err != nil || filepath.Base(file) != "chaos.jsonl" {
-		return err
-	}
-	return bench.Write(beside(page, "chaos.svg"), report.SVG(results))
-}
-
-// ReadRuns reads what healer chaos soak -o json has printed.
-func ReadRuns(path string) ([]report.Result, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }()
-	all, err := report.Read(f)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		all = append(all, result)
 	}
 	return all, nil
 }
+
+func rewriteMutants(page, file string) error {
+	results, err := ReadLines[Mutant](file)
+	if err != nil {
+		return err
+	}
+	var caught []report.Caught
+	var captions []string
+	for _, m := range mutants.All() {
+		if i := slices.IndexFunc(results, func(r Mutant) bool { return r.Mutant == m.Name }); i >= 0 {
+			caught = append(caught, results[i].Caught)
+			captions = append(captions, results[i].Setup.Caption())
+		}
+	}
+	return bench.Rewrite(page, "bench-mutants", report.Mutants(caught)+strings.Join(distinct(captions), ""))
+}
+
+// rewriteSoak sums up the runs that draw from all faults.
+func rewriteSoak(page, file string) error {
+	runs, caption, err := readRuns(file)
+	if err != nil {
+		return err
+	}
+	var transactions, unjudged, violated int
+	var faults []string
+	for _, r := range runs {
+		transactions += r.Transactions
+		faults = append(faults, r.Faults...)
+		unjudged += min(1, len(r.Trouble))
+		violated += min(1, len(r.Violations))
+	}
+	const head = "| runs | transactions | faults | kinds of faults | not judged | with violations |\n" +
+		"|---:|---:|---:|---:|---:|---:|\n"
+	row := fmt.Sprintf("| %d | %d | %d | %d | %d | %d |\n",
+		len(runs), transactions, len(faults), len(distinct(faults)), unjudged, violated)
+	return bench.Rewrite(page, "bench-soak", head+row+caption)
+}
+
+// rewriteRuns replaces the table of a series for which package report has one.
+func rewriteRuns(page, file string) error {
+	runs, caption, err := readRuns(file)
+	if err != nil {
+		return err
+	}
+	if err := report.Rewrite(page, runs); err != nil {
+		return err
+	}
+	text, err := os.ReadFile(page)
+	if err != nil {
+		return err
+	}
+	end := "<!-- " + strings.TrimSuffix(filepath.Base(file), ".jsonl") + ": end -->"
+	return bench.Write(page, []byte(strings.Replace(string(text), "\n"+end, caption+end, 1)))
+}
+
+// readRuns reads what healer chaos soak -o json has printed. The caption has a line for each build that made runs.
+func readRuns(file string) (runs []report.Result, caption string, err error) {
+	runs, err = ReadLines[report.Result](file)
+	if err != nil {
+		return nil, "", err
+	}
+	if len(runs) == 0 {
+		return nil, "", fmt.Errorf("%s has no results for it", file)
+	}
+	var majors, captions []string
+	for _, r := range runs {
+		majors = append(majors, strconv.Itoa(r.PG))
+	}
+	servers := strings.Join(distinct(majors), "/")
+	for _, r := range runs {
+		if r.Revision == "" {
+			return nil, "", fmt.Errorf("%s, seed %d: the agents' build names no commit", file, r.Seed)
+		}
+		setup := bench.Setup{Version: r.Version, Commit: r.Revision, PostgreSQL: servers, Cores: r.Cores}
+		captions = append(captions, setup.Caption())
+	}
+	return runs, strings.Join(distinct(captions), ""), nil
+}
+
+func distinct(all []string) []string { return slices.Compact(slices.Sorted(slices.Values(all))) }

@@ -1,4 +1,4 @@
-// Package figures has the formats of the benches' result files, and makes the published tables and pictures from the
+// Package figures has the formats of the benches' result files, and makes the published tables from the
 // files in bench/out. Its test fails for a page that has the figures of a run whose file was not kept.
 package figures
 
@@ -9,9 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
-	"healer/detector/gossip/sim"
 	"healer/internal/bench/bench"
 )
 
@@ -35,7 +35,7 @@ func Print(out io.Writer, tables ...string) {
 	}
 }
 
-// Rewrite replaces all measured tables and pictures of the repository in root by what its result files give.
+// Rewrite replaces all measured tables of the repository in root by what its result files give.
 func Rewrite(root string) error {
 	all, err := pages(root)
 	for _, page := range all {
@@ -52,7 +52,7 @@ func pages(root string) ([]string, error) {
 }
 
 // firstMark matches the line before a measured table, and captures its text.
-const firstMark = `(?m)^<!-- (bench-.+|.+: written by make .+|make sim-detect: begin) -->$`
+const firstMark = `(?m)^<!-- (bench-.+|.+: written by make .+) -->$`
 
 func rewritePage(page, dir string) error {
 	text, err := os.ReadFile(page)
@@ -80,12 +80,6 @@ func source(mark string) (string, writer) {
 	if series, ok := strings.CutSuffix(mark, ": written by make chaos-docs"); ok {
 		return series + ".jsonl", rewriteRuns
 	}
-	switch {
-	case strings.HasPrefix(name, "heal"): // each setting has its file, as heal-80ms.json
-		return name + ".json", marked(mark, Healing.Table)
-	case strings.HasPrefix(name, "peer"):
-		return name + ".json", marked(mark, Races.Table)
-	}
 	known := map[string]struct {
 		file  string
 		write writer
@@ -93,20 +87,16 @@ func source(mark string) (string, writer) {
 		"clients":   {"clients.json", marked(mark, Clients.FailoverTable)},
 		"quorum":    {"clients.json", marked(mark, Clients.QuorumTable)},
 		"stalls":    {"stalls.json", marked(mark, Clients.StallsTable)},
-		"failover":  {"failover.json", marked(mark, Promotions.Table)},
-		"load":      {"verify.json", marked(mark, Verify.LoadTable)},
-		"verify":    {"verify-whole.json", marked(mark, Verify.WholeTable)},
-		"jobs":      {"verify-jobs.json", marked(mark, Verify.JobTable)},
+		"verify":    {"verify.json", marked(mark, Comparisons.Table)},
 		"writers":   {"writers.json", marked(mark, Writers.Table)},
 		"idle":      {"idle.json", marked(mark, Idle.Table)},
-		"ddl":       {"ddl.json", marked(mark, DDL.ChangeTable)},
-		"lock":      {"ddl-lock.json", marked(mark, Locks.Table)},
-		"temporary": {"ddl.json", marked(mark, DDL.TemporaryTable)},
+		"ddl":       {"ddl.json", marked(mark, Locks.Table)},
 		"rescue":    {"rescue.json", marked(mark, Replays.Table)},
 
-		"detect verdicts":                        {"detect.json", rewriteDetections},
-		"make sim-detect: begin":                 {"sim-detect.json", rewriteSimulation},
-		"mutants: written by make chaos-mutants": {"mutants.jsonl", rewriteMutants},
+		"heal":    {"heal.json", marked(mark, Healings.Table)},
+		"detect":  {"detect.json", marked(mark, Detections.Table)},
+		"soak":    {"chaos.jsonl", rewriteSoak},
+		"mutants": {"mutants.jsonl", rewriteMutants},
 	}[name]
 	return known.file, known.write
 }
@@ -129,34 +119,28 @@ func marked[T any](mark string, render func(T) string) writer {
 	}
 }
 
-func rewriteDetections(page, file string) error {
-	results, err := bench.ReadJSON[Detections](file)
-	if err != nil {
-		return err
+func rowsOf[T any](results []T, row func(T) string) string {
+	var b strings.Builder
+	for _, r := range results {
+		b.WriteString(row(r))
 	}
-	return errors.Join(bench.Rewrite(page, "bench-detect verdicts", results.Table()), bench.Write(beside(page, "detection.svg"), results.picture()))
+	return b.String()
 }
 
-// plottedLoss is the share of lost packets in the picture of make sim-detect.
-const plottedLoss = 0.05
-
-func rewriteSimulation(page, file string) error {
-	results, err := bench.ReadJSON[struct{ Cases []sim.Row }](file)
-	if err != nil {
-		return err
+// withWorst is the median, and in brackets the worst of several.
+func withWorst(ms []float64) string {
+	if len(ms) < 2 {
+		return ifMeasured(bench.Median(ms))
 	}
-	text, err := os.ReadFile(page)
-	if err != nil {
-		return err
-	}
-	text, err = sim.Insert(text, sim.Table(results.Cases))
-	if err != nil {
-		return err
-	}
-	return errors.Join(bench.Write(page, text), bench.Write(beside(page, "sim-detect.svg"), sim.Picture(results.Cases, plottedLoss)))
+	return fmt.Sprintf("%.0f (%.0f)", bench.Median(ms), slices.Max(ms))
 }
 
-func beside(page, name string) string { return filepath.Join(filepath.Dir(page), name) }
+func ifMeasured(value float64) string {
+	if value == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%.0f", value)
+}
 
 // table is empty if it has no rows.
 func table(head, rows string) string {

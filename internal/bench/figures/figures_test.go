@@ -33,8 +33,8 @@ func put(t *testing.T, file, content string) {
 	}
 }
 
-// The tables are emptied and the pictures left out, so that only what a file gives can come back.
-func TestTablesAndPicturesAreThoseOfTheFiles(t *testing.T) {
+// The tables are emptied, so that only what a file gives can come back.
+func TestTablesAreThoseOfTheFiles(t *testing.T) {
 	t.Parallel()
 	made := t.TempDir()
 	for _, file := range must(filepath.Glob(root + "/bench/out/*.json*")) {
@@ -47,7 +47,7 @@ func TestTablesAndPicturesAreThoseOfTheFiles(t *testing.T) {
 	if err := Rewrite(made); err != nil {
 		t.Errorf("tables have no file behind them:\n%s", strings.ReplaceAll(err.Error(), made+"/", ""))
 	}
-	for _, file := range append(published, must(filepath.Glob(root+"/bench/*.svg"))...) {
+	for _, file := range published {
 		name := must(filepath.Rel(root, file))
 		want, err := os.ReadFile(filepath.Join(made, name))
 		if err != nil {
@@ -85,16 +85,18 @@ func TestHeadlinesAreInTheTables(t *testing.T) {
 func TestATableWithoutResultsIsRefused(t *testing.T) {
 	t.Parallel()
 	for mark, want := range map[string]string{
-		"bench-new":       "no bench makes this table",
-		"bench-heal-40ms": "heal-40ms.json: no such file",
-		"bench-quorum":    "clients.json has no results for it",
-		"bench-writers":   "writers.json does not say what was measured",
-		"bench-idle":      "idle.json: unexpected end",
+		"bench-new":     "no bench makes this table",
+		"bench-heal":    "heal.json: no such file",
+		"bench-quorum":  "clients.json has no results for it",
+		"bench-writers": "writers.json does not say what was measured",
+		"bench-soak":    "names no commit",
+		"bench-idle":    "idle.json: unexpected end",
 	} {
 		dir, page := t.TempDir(), "<!-- "+mark+" -->\n| 1 |\n<!-- end "+mark+" -->\n"
 		put(t, dir+"/docs/page.md", page)
 		put(t, dir+"/bench/out/clients.json", `{"results": {"failovers": []}}`)
 		put(t, dir+"/bench/out/writers.json", `{"results": {}}`)
+		put(t, dir+"/bench/out/chaos.jsonl", `{"nodes": 3, "pg": 18}`)
 		put(t, dir+"/bench/out/idle.json", "{")
 		if err := Rewrite(dir); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: the error is %v, want %q", mark, err, want)

@@ -1,20 +1,17 @@
 package figures
 
-import (
-	"fmt"
-	"strings"
-)
+import "fmt"
 
 // Idle is the file of make bench-idle.
 type Idle struct {
 	Cases []IdleCluster `json:"cases"`
 }
 
-// IdleCluster is that of one cluster. All figures are for each node, without what the servers
-// do by themselves.
+// IdleCluster is that of one cluster. All figures are for each node.
 type IdleCluster struct {
 	Nodes      int     `json:"nodes"`
 	Agent      float64 `json:"agent_cpu_pct"`
+	Memory     float64 `json:"agent_mib,omitempty"`
 	Server     float64 `json:"server_cpu_pct"`
 	Statements float64 `json:"statements_per_s"`
 	Sessions   float64 `json:"sessions"`
@@ -24,10 +21,10 @@ type IdleCluster struct {
 
 // Table has a row for each cluster.
 func (r Idle) Table() string {
-	var b strings.Builder
-	b.WriteString("| nodes | agent, % of a core | its servers, % of a core | statements a second | sessions | log lines a minute | WAL a minute |\n|---|---|---|---|---|---|---|\n")
-	for _, c := range r.Cases {
-		fmt.Fprintf(&b, "| %d | %.1f | %.1f | %.1f | %.0f | %.1f | %.1f kB |\n", c.Nodes, c.Agent, c.Server, c.Statements, c.Sessions, c.LogLines, c.WAL/1000)
-	}
-	return b.String()
+	const head = "| nodes | agent, % of a core | its memory, MiB | server, % of a core | statements a second " +
+		"| sessions | log lines a minute | WAL a minute, kB |\n|---:|---:|---:|---:|---:|---:|---:|---:|\n"
+	return table(head, rowsOf(r.Cases, func(c IdleCluster) string {
+		return fmt.Sprintf("| %d | %.1f | %s | %.1f | %.1f | %.0f | %.1f | %.1f |\n",
+			c.Nodes, c.Agent, ifMeasured(c.Memory), c.Server, c.Statements, c.Sessions, c.LogLines, c.WAL/1000)
+	}))
 }

@@ -15,6 +15,8 @@ type WritersRun struct {
 	// Differing rows were left by conflicts, and were equal after Equal seconds. Only agents make them equal.
 	Differing int     `json:"differing_rows,omitempty"`
 	Equal     float64 `json:"equal_seconds,omitempty"`
+	// Memory is the highest peak of an agent's resident memory.
+	Memory float64 `json:"agent_mib,omitempty"`
 }
 
 // Table has the medians.
@@ -25,8 +27,11 @@ func (w Writers) Table() string {
 	}
 	differing := median(w.Agents, func(r WritersRun) float64 { return float64(r.Differing) })
 	equal := median(w.Agents, func(r WritersRun) float64 { return r.Equal })
+	memory := median(w.Agents, func(r WritersRun) float64 { return r.Memory })
 	return "| | without agents | with agents | ratio |\n|---|---:|---:|---:|\n" +
+		fmt.Sprintf("| runs | %d | %d | |\n", len(w.Bare), len(w.Agents)) +
 		rate("own rows, transactions a second", func(r WritersRun) float64 { return r.Own }) +
 		rate("rows that change hands, transactions a second", func(r WritersRun) float64 { return r.Handed }) +
-		fmt.Sprintf("| %.0f conflicting rows are equal after, s | never | %.1f | |\n", differing, equal)
+		fmt.Sprintf("| %.0f conflicting rows are equal after, s | never | %.1f | |\n", differing, equal) +
+		fmt.Sprintf("| an agent's peak memory, MiB | | %s | |\n", ifMeasured(memory))
 }

@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -22,73 +19,44 @@ import (
 
 const clusterName = "bench"
 
-// schema creates the replicated tables, with rows of ordinary width. Each server inserts
-// the initial rows itself, all into the first table.
-func schema(o options) []string {
-	return slices.Concat([]string{
+// schema creates the replicated tables, with rows of ordinary width. Each server inserts them itself.
+func (d database) schema() []string {
+	return []string{
 		`create table item (id bigint primary key, run int not null, n int not null, pad text not null)`,
-		fmt.Sprintf(`insert into item select -i, 0, 0, md5(i::text) from generate_series(1, %d) i`, o.fill),
+		fmt.Sprintf(`insert into item select -i, 0, 0, md5(i::text) from generate_series(1, %d) i`, d.rows),
 		`vacuum analyze item`,
-	}, tables(o.touched-1, "item_%s (like item including all)"), tables(o.tables, "unused_%s (id int primary key, v text)"))
-}
-
-// tables makes tables by a format with their number, some hundred in a transaction: each has locks until it ends.
-func tables(n int, format string) (sql []string) {
-	const together = 500
-	for first := 1; first <= n; first += together {
-		sql = append(sql, fmt.Sprintf(`do $$ begin for i in %d..%d loop
-			execute format('create table %s', i); end loop; end $$`, first, min(first+together-1, n), format))
+		bench.MoreTables(d.tables),
 	}
-	return sql
-}
-
-// written are the tables that the lost node writes.
-func (o options) written() []string {
-	names := []string{"public.item"}
-	for i := 1; i < o.touched; i++ {
-		names = append(names, "public.item_"+strconv.Itoa(i))
-	}
-	return names
 }
 
 // cluster is a mesh of servers with an agent process for each.
 type cluster struct {
 	*localcluster.Cluster
 
-	opts  options
-	far   bench.Regions // empty without a distance
-	buses []*natsbus.Client
-	seen  *receivedEvents
+	// transactions is the size of each gap.
+	transactions int
+	rtt          time.Duration
+	far          bench.Regions // empty without a distance
+	buses        []*natsbus.Client
+	seen         *receivedEvents
 }
 
-func newCluster(ctx context.Context, o options, out io.Writer) (_ *cluster, err error) {
-	c := &cluster{opts: o, far: bench.Regions{}, seen: newReceivedEvents()}
-	fmt.Fprintf(out, "starting %d servers and agents\n", o.nodes)
+// newCluster does not start the agents.
+func newCluster(ctx context.Context, o options, d database) (_ *cluster, err error) {
+	c := &cluster{transactions: o.rows / rowsPerTransaction, rtt: d.rtt, far: bench.Regions{}}
+	c.seen = newReceivedEvents()
 	agents := bench.Agents(o.program)
-	agents.Name, agents.Dir, agents.View = clusterName, o.keep, c.far.View
-	c.Cluster, err = localcluster.Start(ctx,
-		localpg.Options{Nodes: o.nodes, Major: o.major, Links: true, Durable: o.durable, Schema: schema(o)},
-		agents)
+	agents.Name, agents.View = clusterName, c.far.View
+	c.Cluster, err = localcluster.Start(ctx, localpg.Options{Links: true, Durable: true, Load: d.schema()}, agents)
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, c.close())
-		}
-	}()
-	if o.rtt > 0 {
-		if err := c.far.Spread(c.Mesh, o.rtt); err != nil {
-			return nil, err
+	if d.rtt > 0 {
+		if err := c.far.Spread(c.Mesh, d.rtt); err != nil {
+			return nil, errors.Join(err, c.close())
 		}
 	}
-	if err := bench.StartAgents(ctx, c.Cluster); err != nil {
-		return nil, err
-	}
-	if err := c.subscribe(ctx); err != nil {
-		return nil, err
-	}
-	return c, c.healthy(ctx)
+	return c, nil
 }
 
 // subscribe listens through every agent's NATS server: when one is killed, events still
@@ -102,7 +70,7 @@ func (c *cluster) subscribe(ctx context.Context) error {
 			return err
 		}
 		c.buses = append(c.buses, bus)
-		if err := localcluster.AwaitWithin(ctx, c.opts.limit, func(context.Context) error {
+		if err := localcluster.AwaitWithin(ctx, limit, func(context.Context) error {
 			if !bus.Connected() {
 				return fmt.Errorf("the NATS server of %s does not answer", n)
 			}
@@ -117,7 +85,6 @@ func (c *cluster) subscribe(ctx context.Context) error {
 	return nil
 }
 
-// close ends everything. It removes the logs unless an option keeps them.
 func (c *cluster) close() error {
 	for _, b := range c.buses {
 		b.Close()
@@ -136,7 +103,7 @@ func (c *cluster) kill(ctx context.Context, node string) (time.Time, error) {
 		// end of a session takes half a round trip to arrive, and the refusal of the next a whole one.
 		p.Cut()
 		both.Go(func() {
-			_ = postgres.Pause(ctx, c.opts.rtt*3/2) // Kill reports the end of ctx
+			_ = postgres.Pause(ctx, c.rtt*3/2) // Kill reports the end of ctx
 			p.Refuse()
 		})
 	}
@@ -148,13 +115,13 @@ func (c *cluster) kill(ctx context.Context, node string) (time.Time, error) {
 // heal ends the faults of all links, and leaves their distance.
 func (c *cluster) heal() error {
 	err := c.Mesh.Heal()
-	bench.DelayLinks(c.Mesh, c.opts.rtt)
+	bench.DelayLinks(c.Mesh, c.rtt)
 	return err
 }
 
 // restore starts the node again and waits until the cluster is healthy.
 func (c *cluster) restore(ctx context.Context, node string) error {
-	ctx, cancel := context.WithTimeout(ctx, c.opts.limit)
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if err := c.heal(); err != nil {
 		return err
@@ -163,7 +130,7 @@ func (c *cluster) restore(ctx context.Context, node string) error {
 		if err := p.Heal(); err != nil {
 			return err
 		}
-		p.Delay(c.opts.rtt / 2)
+		p.Delay(c.rtt / 2)
 	}
 	if err := c.StartNode(ctx, node); err != nil {
 		return err
@@ -177,7 +144,7 @@ func (c *cluster) restore(ctx context.Context, node string) error {
 // healthy waits until every agent reports a healthy cluster, with a recovery slot on each
 // node for each other, and every listener is connected.
 func (c *cluster) healthy(ctx context.Context) error {
-	return localcluster.AwaitWithin(ctx, c.opts.limit, func(ctx context.Context) error {
+	return localcluster.AwaitWithin(ctx, limit, func(ctx context.Context) error {
 		for i, n := range c.Mesh.Names() {
 			if !c.buses[i].Connected() {
 				return errors.Join(fmt.Errorf("the listener at %s is not connected", n), c.Agent(n).Ended())

@@ -1,7 +1,6 @@
 // Command idle measures what Healer costs a cluster in which nothing happens: the
 // processor time of the agents and of the servers, the statements that the servers run,
-// and the WAL that they write. The same servers are measured without agents first, and
-// that is subtracted.
+// and the WAL that they write.
 package main
 
 import (
@@ -20,10 +19,7 @@ type options struct {
 	length, rest  time.Duration
 	program, json string
 	major         int
-	// tables is how many the database has, and changes how many schema changes are timed.
-	tables, changes int
-	// before is an earlier program, which is measured first on the same servers.
-	before string
+	tables        int
 }
 
 func main() { bench.Main(run) }
@@ -39,7 +35,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	var r figures.Idle
 	for _, n := range o.nodes {
-		c, err := measure(ctx, o, n, out)
+		c, err := measure(ctx, o, n)
 		if err != nil {
 			return fmt.Errorf("%d nodes: %w", n, err)
 		}
@@ -52,13 +48,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 func parse(args []string) (o options, err error) {
 	flags := flag.NewFlagSet("idle", flag.ContinueOnError)
 	nodes := flags.String("nodes", "3,5", "sizes of the clusters, with commas")
-	flags.DurationVar(&o.length, "for", time.Minute, "how long each cluster is measured, without agents and with them")
+	flags.DurationVar(&o.length, "for", 40*time.Second, "how long each cluster is measured")
 	flags.DurationVar(&o.rest, "settle", 20*time.Second, "how long agents run before they are measured")
 	flags.IntVar(&o.major, "pg", 0, "PostgreSQL's major version; 0: the newest there is")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
-	flags.StringVar(&o.before, "before", "", "an earlier healer, which is measured first on the same servers")
 	flags.IntVar(&o.tables, "tables", 1, "how many tables the database has")
-	flags.IntVar(&o.changes, "changes", 0, "run with schema.heal: auto, and afterwards time so many additive schema changes")
 	flags.StringVar(&o.json, "out", "bench/out/idle.json", "the file for the results")
 	if err := flags.Parse(args); err != nil {
 		return o, err

@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -15,31 +13,8 @@ import (
 	"healer/postgres"
 )
 
-// measure measures a cluster without agents, and then with them.
-func measure(ctx context.Context, o options, nodes int, out io.Writer) (_ figures.IdleCluster, err error) {
-	mesh, err := localpg.StartMesh(ctx, bench.WithTables(nodes, o.major, o.tables))
-	if err != nil {
-		return figures.IdleCluster{}, err
-	}
-	defer func() { err = errors.Join(err, mesh.Close()) }()
-	alone, err := span(ctx, min(o.length, time.Minute), mesh, nil)
-	if err != nil {
-		return figures.IdleCluster{}, err
-	}
-	if o.before != "" {
-		earlier, err := withAgents(ctx, options{program: o.before, length: o.length, rest: o.rest}, mesh, alone, out)
-		if err != nil {
-			return figures.IdleCluster{}, err
-		}
-		fmt.Fprintf(out, "%s:\n%s\n", o.before, figures.Idle{Cases: []figures.IdleCluster{earlier}}.Table())
-	}
-	return withAgents(ctx, o, mesh, alone, out)
-}
-
-// withAgents measures what the agents of a program add to what the servers do alone.
-func withAgents(ctx context.Context, o options, mesh *localpg.Mesh, alone reading, out io.Writer) (_ figures.IdleCluster, err error) {
-	nodes, agents := len(mesh.Names()), bench.Agents(o.program)
-	c, err := localcluster.On(ctx, mesh, agents)
+func measure(ctx context.Context, o options, nodes int) (_ figures.IdleCluster, err error) {
+	c, err := localcluster.Start(ctx, bench.WithTables(nodes, o.major, o.tables), bench.Agents(o.program))
 	if err != nil {
 		return figures.IdleCluster{}, err
 	}
@@ -54,16 +29,14 @@ func withAgents(ctx context.Context, o options, mesh *localpg.Mesh, alone readin
 	if err != nil {
 		return figures.IdleCluster{}, err
 	}
-	per := func(with, alone float64, scale float64) float64 { return max(0, with-alone) * scale / float64(nodes) }
+	per := func(sum, scale float64) float64 { return sum * scale / float64(nodes) }
 	rest := figures.IdleCluster{
-		Nodes: nodes, Agent: per(with.agents, 0, 100), Server: per(with.servers, alone.servers, 100),
-		Statements: per(with.statements, alone.statements, 1), Sessions: with.sessions / float64(nodes),
-		LogLines: per(with.lines, alone.lines, 60), WAL: per(with.wal, alone.wal, 60),
+		Nodes: nodes, Agent: per(with.agents, 100), Server: per(with.servers, 100),
+		Statements: per(with.statements, 1), Sessions: with.sessions / float64(nodes),
+		LogLines: per(with.lines, 60), WAL: per(with.wal, 60),
 	}
-	if o.changes > 0 { // with many tables these take long
-		fmt.Fprintf(out, "%s:\n%s\n", o.program, figures.Idle{Cases: []figures.IdleCluster{rest}}.Table())
-	}
-	return rest, timeChanges(ctx, c, o.changes, out)
+	rest.Memory, err = bench.AgentMemory(c)
+	return rest, err
 }
 
 // reading holds sums over all nodes: seconds of processor time, and counters.

@@ -38,9 +38,6 @@ type options struct {
 	patience time.Duration
 	out      string
 	keep     string
-	docs     string
-	// table only writes the table, and runs nothing.
-	table bool
 }
 
 func main() { bench.Main(run) }
@@ -58,21 +55,18 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags.DurationVar(&o.patience, "patience", soak.DefaultLimits().Patience, "how long a node may be lost and not be healed")
 	flags.StringVar(&o.out, "out", "bench/out/mutants.jsonl", "the results so far, as JSON lines; what is tried again replaces its line")
 	flags.StringVar(&o.keep, "keep", "", "the directory for scenarios that the program as it is does not pass")
-	flags.StringVar(&o.docs, "docs", "", "the document whose table is rewritten")
-	flags.BoolVar(&o.table, "table", false, "run nothing, and write the table of the results so far into -docs")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if !o.table {
-		if err := soakAll(ctx, o, out); err != nil {
-			return err
-		}
+	setup, err := bench.Describe(ctx, args, "", o.major)
+	if err != nil {
+		return err
 	}
-	return writeTable(o)
+	return soakAll(ctx, o, setup, out)
 }
 
-// soakAll tries the chosen mutants.
-func soakAll(ctx context.Context, o options, out io.Writer) error {
+// soakAll tries the chosen mutants. One that is not caught is an error.
+func soakAll(ctx context.Context, o options, setup bench.Setup, out io.Writer) error {
 	all, err := chosen(o.only)
 	if err != nil {
 		return err
@@ -86,40 +80,25 @@ func soakAll(ctx context.Context, o options, out io.Writer) error {
 	if err := os.Chmod(dir, 0o711); err != nil { //nolint:gosec // other users must be able to enter
 		return err
 	}
-	b := &trials{o: o, dir: dir, out: out}
+	b := &trials{o: o, setup: setup, dir: dir, out: out}
 	if err := mutants.Build(ctx, ".", b.dir, b.program("none"), "./cmd/healer"); err != nil {
 		return err
 	}
+	var missed []error
 	for _, m := range all {
 		caught, err := b.try(ctx, m)
 		if err != nil {
 			return fmt.Errorf("%s: %w", m.Name, err)
 		}
-		fmt.Fprintf(out, "%s: %+v\n", m.Name, caught)
+		fmt.Fprintf(out, "%s: %+v\n", m.Name, caught.Caught)
 		if err := keep(o.out, caught); err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-// writeTable writes the table, and returns an error when a mutant was not caught.
-func writeTable(o options) error {
-	results, err := figures.ReadMutants(o.out)
-	if err != nil {
-		return err
-	}
-	if o.docs != "" {
-		if err := figures.WriteMutants(o.docs, results); err != nil {
-			return err
+		if len(caught.Checkers) == 0 {
+			missed = append(missed, fmt.Errorf("%s was not caught in %d runs", m.Name, caught.Runs))
 		}
 	}
-	for _, c := range results {
-		if len(c.Checkers) == 0 {
-			err = errors.Join(err, fmt.Errorf("%s was not caught in %d runs", c.Mutant, c.Runs))
-		}
-	}
-	return err
+	return errors.Join(missed...)
 }
 
 // chosen returns the mutants of these names, or all when there are no names.
@@ -140,9 +119,10 @@ func chosen(names string) ([]mutants.Mutant, error) {
 
 // trials tries mutants.
 type trials struct {
-	o   options
-	dir string
-	out io.Writer
+	o     options
+	setup bench.Setup
+	dir   string
+	out   io.Writer
 }
 
 func (b *trials) program(mutant string) string { return filepath.Join(b.dir, "healer-"+mutant) }
@@ -151,8 +131,9 @@ func (b *trials) program(mutant string) string { return filepath.Join(b.dir, "he
 var errCaught = errors.New("caught")
 
 // try soaks a mutant until it is caught.
-func (b *trials) try(ctx context.Context, m mutants.Mutant) (report.Caught, error) {
-	c := report.Caught{Mutant: m.Name, What: m.What, Plot: cmp.Or(b.o.plot, m.Plot)}
+func (b *trials) try(ctx context.Context, m mutants.Mutant) (figures.Mutant, error) {
+	c := figures.Mutant{Setup: b.setup}
+	c.Caught = report.Caught{Mutant: m.Name, What: m.What, Plot: cmp.Or(b.o.plot, m.Plot)}
 	drawing := scenario.Drawing{MinNodes: b.o.nodes, MaxNodes: b.o.nodes, Majors: []int{b.o.major}, Plot: c.Plot}
 	if m.Quorum {
 		c.Plot, drawing.Primary, drawing.Commit = "--commit quorum", true, "quorum"
@@ -169,6 +150,7 @@ func (b *trials) try(ctx context.Context, m mutants.Mutant) (report.Caught, erro
 	soaking.Runs, soaking.Seed, soaking.Drawing = b.o.runs, b.o.seed, drawing
 	soaking.Told = func(l report.Result) error {
 		c.Runs++
+		c.Setup.Configurations = []string{l.Configuration}
 		checkers := broken(l)
 		b.log(m.Name, l)
 		if len(checkers) == 0 {
@@ -230,12 +212,12 @@ func broken(l report.Result) []string {
 }
 
 // keep writes a result, and replaces an earlier one of the same mutant.
-func keep(path string, c report.Caught) error {
-	all, err := figures.ReadMutants(path)
-	if err != nil {
+func keep(path string, c figures.Mutant) error {
+	all, err := figures.ReadLines[figures.Mutant](path)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	all = append(slices.DeleteFunc(all, func(x report.Caught) bool { return x.Mutant == c.Mutant }), c)
+	all = append(slices.DeleteFunc(all, func(x figures.Mutant) bool { return x.Mutant == c.Mutant }), c)
 	var b strings.Builder
 	for _, x := range all {
 		line, err := json.Marshal(x)

@@ -1,4 +1,4 @@
-// Command publish writes all measured tables and pictures again from the files in bench/out, and measures nothing.
+// Command publish writes all measured tables again from the files in bench/out, and measures nothing.
 package main
 
 import (

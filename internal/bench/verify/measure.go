@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"healer/internal/bench/ace"
+	"healer/internal/bench/bench"
 	"healer/internal/bench/figures"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
@@ -24,7 +25,7 @@ func fill(rows int) []string {
 		`create table item (id bigint primary key, name text not null, amount numeric(12, 2) not null, at timestamptz not null, pad text not null)`,
 		fmt.Sprintf(`insert into item select i, 'item ' || i, i / 7.0, '2024-01-01 00:00:00+00'::timestamptz + i * interval '1 second', md5(i::text)
 			from generate_series(1, %d) i`, rows),
-		`analyze item`,
+		`vacuum analyze item`, // or the first to compare would set the hint bits
 	}
 }
 
@@ -36,10 +37,10 @@ type contest struct {
 	ace  *ace.ACE
 }
 
-func measure(ctx context.Context, o options, rows, reps int, cases []int) (out []figures.Comparison, err error) {
+func measure(ctx context.Context, o options) (out figures.Comparisons, err error) {
 	cluster, err := localcluster.Start(ctx, localpg.Options{
-		Nodes: 2, Major: o.major, Schema: fill(rows), Conf: map[string]string{"shared_buffers": "512MB", "max_wal_size": "8GB"},
-	}, localcluster.Options{})
+		Nodes: 2, Schema: fill(o.rows), Conf: map[string]string{"shared_buffers": "512MB", "max_wal_size": "8GB"},
+	}, bench.Agents(o.program))
 	if err != nil {
 		return nil, err
 	}
@@ -52,8 +53,8 @@ func measure(ctx context.Context, o options, rows, reps int, cases []int) (out [
 			return nil, err
 		}
 	}
-	for _, differing := range cases {
-		r, err := c.measure(ctx, rows, reps, differing)
+	for _, differing := range []int{0, o.differing} {
+		r, err := c.measure(ctx, o.rows, differing)
 		if err != nil {
 			return nil, err
 		}
@@ -64,10 +65,9 @@ func measure(ctx context.Context, o options, rows, reps int, cases []int) (out [
 
 // measure lets both compare the same tables in turns, and checks that each finds exactly
 // the differences.
-func (c contest) measure(ctx context.Context, rows, reps, differing int) (figures.Comparison, error) {
-	r := figures.Comparison{Name: "equal", Rows: rows}
+func (c contest) measure(ctx context.Context, rows, differing int) (figures.Comparison, error) {
+	r := figures.Comparison{Rows: rows, Differing: differing}
 	if differing > 0 {
-		r.Name = fmt.Sprintf("%d rows differ", differing)
 		// Under an origin of its own, so that it stays on this node.
 		if _, err := c.mesh.Node("n2").Exec(ctx, fmt.Sprintf(`do $$ begin
 			perform pg_replication_origin_create('bench'); perform pg_replication_origin_session_setup('bench');
@@ -75,13 +75,13 @@ func (c contest) measure(ctx context.Context, rows, reps, differing int) (figure
 			return r, err
 		}
 	}
-	var healer, peer, memory []float64
-	for range reps {
+	for range c.o.runs {
 		took, mb, err := c.healer(ctx, differing)
 		if err != nil {
 			return r, err
 		}
-		healer, memory = append(healer, seconds(took)), append(memory, mb)
+		r.Healer = append(r.Healer, bench.Milliseconds(took))
+		r.Memory = max(r.Memory, mb)
 		if c.ace == nil {
 			continue
 		}
@@ -92,12 +92,7 @@ func (c contest) measure(ctx context.Context, rows, reps, differing int) (figure
 		if (report != "") != (differing > 0) {
 			return r, fmt.Errorf("%d rows differ, and ACE's report is %q", differing, report)
 		}
-		peer = append(peer, seconds(took))
-	}
-	r.Healer, r.Memory = median(healer), median(memory)
-	if len(peer) > 0 {
-		r.Peer = median(peer)
-		r.Ratio = r.Peer / r.Healer
+		r.ACE = append(r.ACE, bench.Milliseconds(took))
 	}
 	return r, nil
 }

@@ -28,8 +28,8 @@ func main() { bench.Main(run) }
 func run(ctx context.Context, args []string, out io.Writer) error {
 	var o options
 	flags := flag.NewFlagSet("writers", flag.ContinueOnError)
-	flags.IntVar(&o.runs, "runs", 1, "how often each cluster is made and measured; the median counts")
-	flags.IntVar(&o.seconds, "seconds", 30, "how long each rate is measured")
+	flags.IntVar(&o.runs, "runs", 3, "how often each cluster is made and measured; the median counts")
+	flags.IntVar(&o.seconds, "seconds", 20, "how long each rate is measured")
 	flags.IntVar(&o.rows, "rows", 100_000, "how many rows each node has; more than it can update in that time")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
 	flags.StringVar(&o.json, "out", "bench/out/writers.json", "the file for the results")
@@ -88,6 +88,9 @@ func measure(ctx context.Context, o options, agents bool) (r figures.WritersRun,
 	if err != nil || !agents {
 		return r, err
 	}
-	err = w.timeConflicts(ctx, &r)
+	if err := w.timeConflicts(ctx, &r); err != nil {
+		return r, err
+	}
+	r.Memory, err = bench.AgentMemory(c)
 	return r, err
 }
