@@ -44,6 +44,8 @@ LAZY_GC := GOGC=400 GOMEMLIMIT=2GiB
 
 # The program and its tests are compiled alike, so that each finds the other's packages in the build cache.
 go = $(LAZY_GC) CGO_ENABLED=0 go $(1) -trimpath
+# Without LAZY_GC, which the measured programs would inherit.
+BENCH := CGO_ENABLED=0 go run -trimpath ./internal/bench
 ifeq ($(RACE),)
 TEST_ENV   := $(LAZY_GC) CGO_ENABLED=0
 TEST_FLAGS := -trimpath
@@ -226,43 +228,43 @@ chaos-soak: build postgres ## Make 300 runs and keep their results: ARGS="--runs
 
 .PHONY: bench-rescue
 bench-rescue: postgres ## Race the replay of gaps against PostgreSQL's own: ARGS="-scale 0.1" for a quick look
-	$(call go,run) ./internal/bench/rescue $(ARGS)
+	$(BENCH)/rescue $(ARGS)
 
 .PHONY: bench-heal
 bench-heal: build postgres ## Kill nodes and time the healing, beside pgEdge ACE if it is named: ACE=/path/to/ace, ARGS="-runs 1" for a quick look
-	$(call go,run) ./internal/bench/heal -ace "$(ACE)" $(ARGS)
+	$(BENCH)/heal -ace "$(ACE)" $(ARGS)
 
 .PHONY: chaos-docs
 chaos-docs: ## Write the tables of bench/chaos.md, and all others, from the files in bench/out
-	$(call go,run) ./internal/bench/publish
+	$(BENCH)/publish
 
 .PHONY: chaos-mutants
 chaos-mutants: postgres ## Soak agents with deliberate bugs until a checker finds each: ARGS="-only no_origin -runs 10"
-	$(call go,run) ./internal/bench/mutants $(ARGS)
+	$(BENCH)/mutants $(ARGS)
 
 .PHONY: bench-clients
 bench-clients: build postgres ## Time how long clients behind HAProxy cannot write, beside Patroni; as root: ARGS="-systems healer -runs 1" for a quick look
-	$(call go,run) ./internal/bench/clients $(ARGS)
+	$(BENCH)/clients $(ARGS)
 
 .PHONY: bench-detect
 bench-detect: build postgres ## Time the detection of failures, beside plain memberlist: as root, ARGS="-trials 1 -only SIGKILL" for a quick look
-	$(call go,run) ./internal/bench/detect $(ARGS)
+	$(BENCH)/detect $(ARGS)
 
 .PHONY: bench-idle
 bench-idle: build postgres ## Measure what Healer costs a cluster in which nothing happens: ARGS="-nodes 3 -for 20s" for a quick look
-	$(call go,run) ./internal/bench/idle $(ARGS)
+	$(BENCH)/idle $(ARGS)
 
 .PHONY: bench-writers
 bench-writers: build postgres ## Measure clients on all nodes, without agents and with them: ARGS="-runs 1 -seconds 2 -rows 10000" for a quick look
-	$(call go,run) ./internal/bench/writers $(ARGS)
+	$(BENCH)/writers $(ARGS)
 
 .PHONY: bench-ddl
 bench-ddl: build postgres ## Time migrations beside writers on all nodes: ARGS="-runs 1" for a quick look
-	$(call go,run) ./internal/bench/ddl $(ARGS)
+	$(BENCH)/ddl $(ARGS)
 
 .PHONY: bench-verify
 bench-verify: build postgres ## Time the comparison of a table, beside pgEdge ACE if it is named: ACE=/path/to/ace
-	$(call go,run) ./internal/bench/verify -ace "$(ACE)" $(ARGS)
+	$(BENCH)/verify -ace "$(ACE)" $(ARGS)
 
 # With the flags of make build, so that the packages are compiled already.
 .PHONY: lint
