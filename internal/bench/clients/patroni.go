@@ -58,6 +58,8 @@ postgresql:
 `
 
 func (p *patroniCluster) start(ctx context.Context) error {
+	p.copying.Store(true)
+	defer p.copying.Store(false)
 	if err := p.prepare(ctx); err != nil {
 		return err
 	}

@@ -64,6 +64,8 @@ type site struct {
 	rtt      time.Duration
 	// starved drops PostgreSQL's packets between the first two nodes, silent all of the first.
 	starved, silent atomic.Bool
+	// copying suspends the round trip, with which base backups would take most of a trial.
+	copying atomic.Bool
 
 	// programs end with the trial.
 	programs []*localnet.Program
@@ -74,7 +76,7 @@ func (s *site) fate(p localnet.Packet) localnet.Fate {
 	switch {
 	case s.silent.Load() && (p.From == first || p.To == first), s.starved.Load() && between:
 		return localnet.Fate{Lost: 1}
-	case p.From == front || p.To == front:
+	case p.From == front, p.To == front, s.copying.Load():
 		return localnet.Fate{}
 	}
 	return localnet.Fate{Delay: s.rtt / 2}
