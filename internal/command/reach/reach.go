@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"log/slog"
+	"net/http"
 	"sync"
 	"time"
 
@@ -110,11 +111,16 @@ func Answering(ctx context.Context, c *config.Config) map[string]api.Status {
 // Ask is Agents, and also has the error of each agent that runs but cannot be asked: it refuses this
 // command's token, or the command its certificate.
 func Ask(ctx context.Context, c *config.Config) (map[string]api.Status, map[string]error) {
-	out, refused := map[string]api.Status{}, map[string]error{}
 	client, err := Client(c, Files{})
 	if err != nil {
-		return out, refused
+		return map[string]api.Status{}, map[string]error{}
 	}
+	return AskWith(ctx, c, client)
+}
+
+// AskWith is Ask with other credentials than those of the file.
+func AskWith(ctx context.Context, c *config.Config, client *http.Client) (map[string]api.Status, map[string]error) {
+	out, refused := map[string]api.Status{}, map[string]error{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range c.Members() {

@@ -51,18 +51,22 @@ func sourceOf(cmd *cobra.Command, file, addr string, check config.DSNCheck) (sou
 	if err != nil {
 		return nil, err
 	}
-	return allAgents{cfg: c}, reach.CanAsk(c)
+	client, err := cli.AgentClient(cmd, check)
+	return allAgents{cfg: c, client: client}, err
 }
 
 // allAgents uses all agents of a file, and their NATS.
-type allAgents struct{ cfg *config.Config }
+type allAgents struct {
+	cfg    *config.Config
+	client *http.Client
+}
 
 func (a allAgents) cluster() string { return a.cfg.Cluster }
 
 // ask implements source. The status is that of the first agent in the file's order that answers, if
 // possible one that has observed the mesh.
 func (a allAgents) ask(ctx context.Context) reading {
-	all := reach.Agents(ctx, a.cfg)
+	all, _ := reach.AskWith(ctx, a.cfg, a.client)
 	r := reading{at: time.Now()}
 	for _, name := range append(a.cfg.Names(), a.cfg.WitnessNames()...) {
 		s, ok := all[name]
