@@ -296,7 +296,7 @@ operations:
     channel: {$ref: '#/channels/node_returned'}
   tell_node_rejoined:
     action: send
-    summary: 'A returned node is taken back, also by a readmission or a rebuild.'
+    summary: 'A returned node has rejoined, also by a readmission or a rebuild.'
     channel: {$ref: '#/channels/node_rejoined'}
   tell_node_flapping:
     action: send
@@ -404,7 +404,7 @@ operations:
     channel: {$ref: '#/channels/recovery_acknowledged'}
   tell_link_relayed:
     action: send
-    summary: 'A link without a route or a slot is carried through a third node from now on. The subject is the subscriber.'
+    summary: 'A link without a route or a slot is relayed through a third node from now on. The subject is the subscriber.'
     channel: {$ref: '#/channels/link_relayed'}
   tell_link_stalled:
     action: send

@@ -17,10 +17,10 @@ import (
 )
 
 // blocks joins the page's code blocks of one language.
-func blocks(page []byte, language string) string {
+func blocks(page, language string) string {
 	var all strings.Builder
-	for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllSubmatch(page, -1) {
-		all.Write(m[1])
+	for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(page, -1) {
+		all.WriteString(m[1])
 	}
 	return all.String()
 }
@@ -30,11 +30,11 @@ func isolated(ctx context.Context, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, "unshare", append([]string{"--net", "--ipc", "--pid", "--mount-proc", "--kill-child"}, args...)...)
 }
 
-// commands returns what a reader types: each pipeline, also in the body of a loop, and each command that && or ; joins to one.
-// What is quoted, such as the command for ssh, is an argument.
+// commands returns what a reader types: each pipeline, also in the body of a loop, and each command that && or ; joins
+// to one, also in the quotes after ssh.
 func commands(script string) (all []string) {
 	script = strings.NewReplacer("\\\n", " ", "|\n", "| ").Replace(script)
-	script = regexp.MustCompile(`"[^"]*"|'[^']*'`).ReplaceAllString(script, "TEXT")
+
 	for _, c := range regexp.MustCompile(`\n|;|&&`).Split(script, -1) {
 		c = strings.TrimSpace(c)
 		if !regexp.MustCompile(`^(|for .*|do|do sleep \d+|done)$`).MatchString(c) {
@@ -44,33 +44,59 @@ func commands(script string) (all []string) {
 	return all
 }
 
-func TestTutorialIsShort(t *testing.T) {
-	t.Parallel()
-	page, err := os.ReadFile("../../docs/tutorial.md")
+func manualPage(t *testing.T, name string) string {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	setUp, _, found := strings.Cut(string(page), "\n## Change a password")
-	typed := commands(blocks([]byte(setUp), "sh"))
+	return string(page)
+}
+
+// tutorialSetUp returns the tutorial up to the healthy cluster.
+func tutorialSetUp(t *testing.T) string {
+	t.Helper()
+	setUp, _, found := strings.Cut(manualPage(t, "tutorial.md"), "\n## Write on all nodes")
+	if !found {
+		t.Fatal("the tutorial lacks the heading that ends its set-up")
+	}
+	return setUp
+}
+
+func TestTutorialIsShort(t *testing.T) {
+	t.Parallel()
+	typed := commands(blocks(tutorialSetUp(t), "sh"))
 	t.Logf("%d commands:\n%s", len(typed), strings.Join(typed, "\n"))
-	if !found || len(typed) == 0 || len(typed) > 15 {
+	if len(typed) == 0 || len(typed) > 15 {
 		t.Error("want 15 commands at most from one server to three nodes")
 	}
 }
 
-// The tutorial's commands run as they are written, none fails, and they print what it shows. Only ssh, scp and systemctl are
-// stand-ins.
 func TestTutorial(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
+	followPage(t, manualPage(t, "tutorial.md"))
+}
+
+func TestTutorialWithOneWriterAndRestore(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	page := manualPage(t, "one-writer.md")
+	initCommand := regexp.MustCompile(`(?m)^healer init .*\\\n.*\n`)
+	setUp := initCommand.ReplaceAllLiteralString(tutorialSetUp(t), initCommand.FindString(page))
+	followPage(t, setUp+initCommand.ReplaceAllString(page, "")+manualPage(t, "restores.md"))
+}
+
+// followPage checks that a page's commands run as they are written, that none fails, and that they print what it shows,
+// where "..." stands for any text and N for a positive number. Only ssh, scp and systemctl are stand-ins.
+func followPage(t *testing.T, page string) {
+	t.Helper()
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	page, err := os.ReadFile("../../docs/tutorial.md")
-	must(err)
 	if said, err := isolated(t.Context(), "setpriv", "ip", "link", "add", "lan", "type", "bridge").CombinedOutput(); err != nil {
 		pgtest.Needs(t, "root, namespaces, util-linux and iproute2", fmt.Errorf("%w: %s", err, said))
 	}
@@ -102,8 +128,10 @@ func TestTutorial(t *testing.T) {
 		t.Errorf("a server has complained: %s", complaint)
 	}
 	rest := slices.Collect(strings.Lines(string(said)))
+	wildcards := strings.NewReplacer(`\.\.\.`, ".*", " N ", ` [1-9]\d* `)
 	for want := range strings.Lines(blocks(page, "text")) {
-		at := slices.Index(rest, want)
+		pattern := wildcards.Replace(regexp.QuoteMeta(want))
+		at := slices.IndexFunc(rest, regexp.MustCompile("^"+pattern).MatchString)
 		if at < 0 {
 			t.Errorf("the output lacks %q", want)
 		}

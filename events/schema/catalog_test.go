@@ -64,7 +64,7 @@ func catalog() []entry {
 		{events.NodeLeft, "The node was stopped as planned.", perLife, judged("left", "leaving", "its agent has said that it leaves")},
 		{events.NodeReturned, "A lost node answers again.", perLife, judged("returning", "answered", "PostgreSQL answers n1, n2; it failed before and waits to be admitted")},
 		{
-			events.NodeRejoined, "A returned node is taken back, also by a readmission or a rebuild.", "recovery, survivors or run",
+			events.NodeRejoined, "A returned node has rejoined, also by a readmission or a rebuild.", "recovery, survivors or run",
 			events.Rejoined{Node: "n3", Survivors: []string{"n1", "n2"}, DurationMS: 412, PhasesMS: map[string]int64{"check": 9, "drain": 350, "unfence": 31}, Run: "01kc"},
 		},
 		{events.NodeFlapping, "The node fails again and again: its hold-down grows.", perLife + ", hold-down", flapping},
@@ -180,7 +180,7 @@ func catalog() []entry {
 		},
 		{events.RecoveryAcknowledged, "An operator lets a failed recovery be retried.", "recovery, time, operator", ack},
 		{
-			events.LinkRelayed, "A link without a route or a slot is carried through a third node from now on. The subject is the subscriber.", "node, provider, run",
+			events.LinkRelayed, "A link without a route or a slot is relayed through a third node from now on. The subject is the subscriber.", "node, provider, run",
 			topology.Subscription{Name: "n3_from_n1", Provider: "n1", Takeover: topology.Takeover{Cause: topology.CauseNoRoute, Via: "n2"}}.RelayedFlow("n3"),
 		},
 		{events.LinkStalled, "A link between two live nodes is stalled or failing, or the kind of its cause has changed. The subject is the subscriber.", "node, provider, position, kind of cause", stalled},

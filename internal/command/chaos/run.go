@@ -56,7 +56,7 @@ the scenario was not met; 64 wrong usage; 130 interrupted, and every fault was u
 		Args:    cobra.ExactArgs(1),
 	}
 	fl := cmd.Flags()
-	fl.StringVarP(&f.config, "config", "c", "", "the cluster's `FILE`")
+	fl.StringVarP(&f.config, "config", "c", "", "the configuration `FILE`")
 	fl.StringVar(&f.confirm, "confirm", "", "the name of the `CLUSTER`, as its file has it")
 	fl.DurationVar(&f.settle, "settle", f.settle, "how long to wait at the end for a healthy cluster and the expected events; 0s: not at all")
 	fl.BoolVar(&f.dry, "dry-run", false, "show what would be done, and do nothing")

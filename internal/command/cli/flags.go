@@ -15,7 +15,7 @@ import (
 
 // ConfigFlag adds --config to a command that needs it.
 func ConfigFlag(cmd *cobra.Command) *string {
-	return cmd.Flags().StringP("config", "c", "", "the cluster's `FILE`; default HEALER_CONFIG, then "+hostfiles.Installed)
+	return cmd.Flags().StringP("config", "c", "", "the configuration `FILE`; default HEALER_CONFIG, then "+hostfiles.Installed)
 }
 
 // findConfig fills in --config if the command line names neither a file nor an agent. An empty --config or

@@ -58,7 +58,7 @@ Exits 0 when the file was written, 1 when not.`),
 	f.StringVar(&s.cluster, "cluster", "", "the cluster's `NAME`; default: the database's")
 	f.StringVar(&s.writers, "writers", string(config.WritersAll), "the nodes that clients write to, `all|primary`; primary is for applications that were written for one server")
 	f.StringVar(&s.commit, "commit", string(config.CommitLocal), "when a commit is acknowledged, `local|quorum`; with quorum a node can die without losing one")
-	f.StringArrayVar(&s.trusted, "trust", nil, "a `ROLE` for schema.trust: its functions may run with Healer's rights; may be repeated")
+	f.StringArrayVar(&s.trusted, "trust", nil, "a `ROLE` for schema.trust: its functions may run with Healer's privileges; may be repeated")
 	f.StringVar(&s.slotsMax, "slots-max-bytes", "", "slots.max_bytes: the WAL that a server retains for a lost node, a `SIZE` such as 10GiB")
 	f.StringArrayVar(&s.ignored, "ignore", nil, "a `SUBSCRIPTION` that is not to be followed; may be repeated")
 	f.IntVar(&s.ports.gossip, "gossip-port", 7941, "the first `PORT` of the agents' gossip; agents on one host count on")

@@ -74,9 +74,9 @@ the exit code.`),
 	o := order{}
 	fs := cmd.Flags()
 	fs.StringVar(&o.failed, "failed", "", "the lost `NODE`")
-	fs.StringVar(&o.part.Source, "source", "", "carry from this `NODE` only")
+	fs.StringVar(&o.part.Source, "source", "", "replay from this `NODE` only")
 	fs.StringVar(&o.part.Target, "target", "", "heal this `NODE` only")
-	fs.BoolVar(&o.rows, "rows", false, "if no slot has the transactions any more, carry rows instead")
+	fs.BoolVar(&o.rows, "rows", false, "if no slot has the transactions any more, copy rows instead")
 	fs.BoolVar(&o.dryRun, "dry-run", false, "show the plan, and do nothing")
 	fs.BoolVar(&o.yes, "yes", false, "do not ask for the name of the lost node")
 	fs.BoolVar(&o.wait, "wait", false, "try again when another recovery of the node, or a passing cause, is over")

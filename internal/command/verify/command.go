@@ -81,7 +81,7 @@ violate a constraint, 3 when something could not be compared.`),
 	f.StringArrayVar(&s.tables, "tables", nil, "compare these `TABLES` only: schema.table,..., with * and ?; default all that is replicated")
 	f.StringSliceVar(&s.between, "between", nil, "compare these `NODES`, at least two; default: all in the file")
 	f.BoolVar(&s.repair, "repair", false, "make the rows that differ equal: the last update wins")
-	f.StringVar(&s.origin, "origin", "", "with --repair: carry what survivors lack of this lost `NODE` as rows, if no slot has its transactions")
+	f.StringVar(&s.origin, "origin", "", "with --repair: copy what survivors lack of this lost `NODE` as rows, if no slot has its transactions")
 	f.BoolVar(&s.dryRun, "dry-run", false, "with --repair: show what would be written, and write nothing")
 	f.StringVar(&s.conflicts, "conflicts", "", "with --repair: `last_update_wins|stop`; default as the file's recovery.conflicts")
 	f.StringVar(&s.source, "source", "", "with --repair: make all others as this `NODE` is")
