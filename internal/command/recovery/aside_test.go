@@ -2,6 +2,7 @@ package recovery_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"healer/internal/lab/localpg/pgtest"
@@ -102,8 +103,14 @@ func twoQuestions(l *lab, k int, renumbers, invoices string) {
 	)
 	l.healer(1, "link heal --yes", "different rows of public.orders")
 	l.commit("n1: UPDATE orders SET k = k + 900")
-	l.healer(1, "link heal --yes", "different rows of public.invoices")
-	l.healer(0, "link heal --dry-run", "n1 -> n2 (duplicate_key): n2 already has a row in table public.invoices")
+	l.Eventually("the link has reached the next question", func() error { // a plan has only those seen to fail
+		l.healer(1, "link heal --yes", "different rows of public.invoices")
+		plan := l.healer(0, "link heal --dry-run")
+		if !strings.Contains(plan, "n1 -> n2 (duplicate_key): n2 already has a row in table public.invoices") {
+			return fmt.Errorf("the plan is:\n%s", plan)
+		}
+		return nil
+	})
 	l.healer(1, "link heal --yes", "different rows of public.invoices")
 	l.commit(renumbers + ": UPDATE invoices SET k = k + 900")
 	l.healer(0, "link heal --yes")
