@@ -168,3 +168,22 @@ func TestOrderDisturbsNoClient(t *testing.T) {
 	l.Must(err)
 	l.expect("n2", triggersSQL, "0")
 }
+
+func TestTriggersOfEachTableTakeFewCatalogRows(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	const tables = 300
+	create := fmt.Sprintf(`DO $$BEGIN FOR i IN 1..%d LOOP
+		EXECUTE 'CREATE TABLE t' || i || ' (id int PRIMARY KEY)'; END LOOP; END$$`, tables)
+	l := pgtest.NewLab(t, localpg.Options{Nodes: 2, Schema: []string{create}})
+	l.Exec("n1", journal.Script("postgres"))
+	l.Exec("n1", `CREATE FUNCTION rows_read() RETURNS bigint LANGUAGE plpgsql AS $$BEGIN
+		PERFORM healer_ddl.order_tables(ARRAY(SELECT healer_ddl.misordered(true)::oid), true, true);
+		ASSERT NOT EXISTS (SELECT healer_ddl.misordered(true)) AND EXISTS (SELECT healer_ddl.misordered(false));
+		RETURN (SELECT sum(seq_tup_read + idx_tup_fetch) FROM pg_stat_xact_sys_tables
+			WHERE relname IN ('pg_trigger', 'pg_subscription_rel'));
+	END$$`)
+	if each := pgtest.Value[int64](l, "n1", "SELECT rows_read()") / tables; each > 100 {
+		t.Errorf("%d rows were read for each table", each)
+	}
+}

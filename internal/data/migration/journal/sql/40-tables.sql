@@ -20,7 +20,8 @@ CREATE OR REPLACE FUNCTION healer_ddl.mesh_publications_of(rel oid) RETURNS SETO
 	WHERE coalesce(healer_ddl.settings() -> 'publications' ? p.pubname, p.pubname <> 'healer')
 $$;
 
-CREATE OR REPLACE FUNCTION healer_ddl.is_replicated(rel oid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.is_replicated(rel oid) RETURNS boolean LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET jit = off AS $$
 BEGIN
 	RETURN EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = ANY (
 		ARRAY(SELECT healer_ddl.tree(rel)) || ARRAY(SELECT relid::oid FROM pg_partition_ancestors(rel))));

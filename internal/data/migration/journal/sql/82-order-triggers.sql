@@ -14,15 +14,16 @@ END $$;
 -- counts only with its parents, because only the table that a statement names fires its statement triggers.
 CREATE OR REPLACE FUNCTION healer_ddl.locks_too_much(rel oid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-	RETURN EXISTS (SELECT FROM pg_trigger JOIN pg_constraint c ON c.oid = tgconstraint WHERE tgrelid = rel AND confrelid = rel)
+	RETURN EXISTS (SELECT FROM pg_trigger WHERE tgrelid = rel AND rel = (SELECT confrelid FROM pg_constraint WHERE oid = tgconstraint))
 		AND EXISTS (SELECT FROM pg_index JOIN pg_attribute ON attrelid = rel AND attnum = ANY (indkey[:indnkeyatts - 1])
 			WHERE indrelid = rel AND indisunique AND indexprs IS NULL AND indpred IS NULL AND (NOT indisprimary OR attgenerated <> ''))
 		AND (SELECT bool_and(healer_ddl.locks_too_much(inhparent)) FROM pg_inherits WHERE inhrelid = rel) IS NOT FALSE;
 END $$;
 
--- The functions of the triggers that a table should have, and of those that it has.
+-- The functions of the triggers that a table should have, and of those that it has. A session keeps the plans that it
+-- made while pg_trigger was empty, and these would read all of it for each table.
 CREATE OR REPLACE FUNCTION healer_ddl.order_triggers(rel oid, ordered boolean, OUT wanted text[], OUT present text[])
-LANGUAGE plpgsql STABLE AS $$
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
 	kind "char" := (SELECT relkind FROM pg_class WHERE oid = rel AND relnamespace <> 'healer_ddl'::regnamespace);
 	natural_key boolean;
@@ -79,7 +80,7 @@ END $$;
 -- waits only if it is patient, holds none yet, and meets no long transaction.
 CREATE OR REPLACE FUNCTION healer_ddl.order_tables(tables oid[], ordered boolean, patient boolean) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET healer_ddl.depth = 1
-SET lock_timeout = '150ms' SET deadlock_timeout = '50ms' AS $$
+SET lock_timeout = '150ms' SET deadlock_timeout = '50ms' SET enable_seqscan = off SET jit = off AS $$
 DECLARE
 	t record;
 	waits boolean;
