@@ -10,6 +10,7 @@ import (
 
 	"healer/config"
 	"healer/internal/codes"
+	"healer/internal/data/migration/journal"
 	"healer/internal/data/sequences"
 	"healer/postgres"
 	"healer/postgres/conninfo"
@@ -30,18 +31,21 @@ type adding struct {
 
 // newLinks plans the subscriptions between a new node and its peers, modelled on those between the peers.
 func (r *filling) newLinks(ctx context.Context) (err error) {
+	models := map[string]engine.Link{}
 	for _, p := range r.peers {
-		like, err := r.model(ctx, p)
+		models[p], err = r.model(ctx, p)
 		if err != nil {
 			return err
 		}
-		r.to[p], err = r.linkLike(like, p, r.node)
+		r.to[p], err = r.linkLike(ctx, models[p], p, r.node)
 		if err != nil {
 			return err
 		}
 	}
+	back := r.to[r.source]
+	back.Owner = models[r.source].Owner
 	for _, p := range r.peers {
-		r.back[p], err = r.linkLike(r.to[r.source], r.node, p)
+		r.back[p], err = r.linkLike(ctx, back, r.node, p)
 		if err != nil {
 			return err
 		}
@@ -79,7 +83,11 @@ func (r *filling) firstLink(ctx context.Context) (engine.Link, error) {
 
 // linkLike returns a link with the login and options of the model l. A link whose provider is the new node gets its address
 // from the configuration file.
-func (r *filling) linkLike(l engine.Link, from, to string) (engine.Link, error) {
+func (r *filling) linkLike(ctx context.Context, l engine.Link, from, to string) (_ engine.Link, err error) {
+	l.Owner, err = journal.OwnerOn(ctx, r.Servers[to], l.Owner)
+	if err != nil {
+		return l, err
+	}
 	l.Name = topology.MeshSlotName(r.Servers[from].Database(), from, to)
 	l.Slot = l.Name
 	if given := r.Fill.Connections[from]; given != "" {
