@@ -7,7 +7,6 @@ import (
 
 // Replays is the file of make bench-rescue.
 type Replays struct {
-	Scale float64  `json:"scale"`
 	Cases []Replay `json:"cases"`
 }
 
@@ -16,14 +15,14 @@ type Replay struct {
 	Name   string  `json:"name"`
 	Healer float64 `json:"healer_s"`
 	Native float64 `json:"native_s"`
-	Ratio  float64 `json:"ratio"`
-	// Target is the ratio to reach, the others are every measurement.
-	Target  float64   `json:"target"`
+	// The times of all runs.
 	Healers []float64 `json:"healer_runs_s"`
 	Natives []float64 `json:"native_runs_s"`
 	// The processor times of the last runs.
 	HealerCPU Usage `json:"healer_cpu"`
 	NativeCPU Usage `json:"native_cpu"`
+	// BareCPU is the laggard's for the least SQL that writes as much, if that was measured.
+	BareCPU float64 `json:"bare_cpu_s,omitempty"`
 }
 
 // Usage is the processor time, in seconds, that a replay took in each place. It shows
@@ -43,6 +42,9 @@ func (r Replays) Table() string {
 	for _, c := range r.Cases {
 		fmt.Fprintf(&b, "| %s | %.2f | %.2f | %.2f + %.2f + %.2f | %.2f + %.2f |\n", c.Name, c.Healer, c.Native,
 			c.HealerCPU.Source, c.HealerCPU.Agent, c.HealerCPU.Laggard, c.NativeCPU.Source, c.NativeCPU.Laggard)
+		if c.BareCPU > 0 {
+			fmt.Fprintf(&b, "| the same in a bare loop | | | 0 + 0 + %.2f | |\n", c.BareCPU)
+		}
 	}
 	return b.String()
 }

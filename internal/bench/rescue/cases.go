@@ -7,15 +7,15 @@ import (
 
 // workload is a gap: what the lost node committed after the laggard's progress.
 type workload struct {
+	// name has a place for n.
 	name string
-	// target is the ratio to reach.
-	target float64
-	// seed inserts the rows that all nodes had before the gap; empty means an empty
-	// table.
-	seed string
+	// seed returns the number of rows that all nodes had before the gap. It is nil for an empty table.
+	seed func(n int) int
 	// gap makes the gap, with n transactions or rows as the name says.
 	gap func(n int) string
 	n   int
+	// bare is the least SQL that writes as much, with a replication origin's LSN and timestamp. It may be nil.
+	bare func(n int) string
 }
 
 const plainTable = `create table t (id int primary key, v int not null, note text)`
@@ -24,15 +24,28 @@ const plainTable = `create table t (id int primary key, v int not null, note tex
 func workloads() []workload {
 	return []workload{
 		{
-			name: "200,000 transactions of 1 insert", target: 1, n: 200_000,
+			name: "%d transactions of 1 insert", n: 100_000,
 			gap: func(n int) string {
 				return loop(n, `insert into t values (i, i, 'row ' || i); commit;`)
+			},
+			bare: func(n int) string {
+				return loop(n, `insert into public.t values (i, i, 'row 50000');
+					found := pg_replication_origin_xact_setup('0/1', '2020-01-01') is null; commit;`)
+			},
+		},
+		{
+			// The table is small enough to tempt the planner to scan it.
+			name: "%d transactions of 2 updates", n: 25_000,
+			seed: func(int) int { return 5000 },
+			gap: func(n int) string {
+				return loop(n, `update t set v = v - 1 where id = 1 + i % 2500;
+					update t set v = v + 1 where id = 5000 - i % 2500; commit;`)
 			},
 		},
 		{
 			// In turns: new rows, and updates and deletes of the seed's rows.
-			name: "50,000 transactions of 10 mixed changes", target: 2, n: 50_000,
-			seed: `insert into t select i, i, 'seed ' || i from generate_series(1, 300000) i`,
+			name: "%d transactions of 10 mixed changes", n: 25_000,
+			seed: func(n int) int { return 6 * n },
 			gap: func(n int) string {
 				return loop(n, `
 					insert into t values (1000000 + i * 4, i, 'new ' || i);
@@ -49,21 +62,21 @@ func workloads() []workload {
 			},
 		},
 		{
-			name: "1,000 transactions of 1,000 inserts", target: 4, n: 1000,
+			name: "%d transactions of 1000 inserts", n: 500,
 			gap: func(n int) string {
 				return loop(n, `insert into t select j, i, 'row ' || j from generate_series(i * 1000, i * 1000 + 999) j; commit;`)
 			},
 		},
 		{
-			name: "1 transaction of 1,000,000 inserts", target: 4, n: 1_000_000,
+			name: "1 transaction of %d inserts", n: 500_000,
 			gap: oneInsert,
 		},
 		{
-			name: "1 transaction of 500,000 updates, then 500,000 deletes", target: 2, n: 500_000,
-			seed: `insert into t select i, i, 'seed ' || i from generate_series(1, 1000000) i`,
+			name: "1 transaction of %d updates, then as many deletes", n: 250_000,
+			seed: func(n int) int { return 2 * n },
 			gap: func(n int) string {
 				return fmt.Sprintf(`begin; update t set v = v + 1, note = 'changed' where id <= %d;
-					delete from t where id > %d and id <= %d; commit`, n, 500_000, 500_000+n)
+					delete from t where id > %[1]d; commit`, n)
 			},
 		},
 	}

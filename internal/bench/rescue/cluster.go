@@ -14,6 +14,7 @@ import (
 	"healer/internal/bench/figures"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/carry/replay"
+	"healer/internal/data/migration/journal"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/server/wal"
 	"healer/internal/lab/localpg"
@@ -30,7 +31,6 @@ type cluster struct {
 	// it.
 	floor, watermark, until topology.LSN
 	sourceOrigin, origin    string
-	seeded                  bool
 	made                    int
 	// cpu is the processor time of the last replay.
 	cpu figures.Usage
@@ -46,7 +46,7 @@ const (
 )
 
 func newCluster(ctx context.Context, w workload, scale float64) (_ *cluster, err error) {
-	c := &cluster{seeded: w.seed != ""}
+	c := &cluster{}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.close())
@@ -63,6 +63,7 @@ func newCluster(ctx context.Context, w workload, scale float64) (_ *cluster, err
 			Conf: map[string]string{
 				"shared_buffers": "256MB", "max_wal_size": "8GB", "checkpoint_timeout": "1h",
 				"autovacuum": "off", "wal_sender_timeout": "60s", "wal_receiver_timeout": "60s",
+				"wal_writer_delay": "200ms",
 			},
 		})
 		if err != nil {
@@ -105,12 +106,18 @@ func (c *cluster) prepare(ctx context.Context, w workload, scale float64) error 
 			return err
 		}
 	}
-	if w.seed != "" {
-		if err := exec(ctx, c.lost, w.seed); err != nil {
+	if w.seed != nil {
+		const seed = `insert into t select i, i, 'seed ' || i from generate_series(1, %d) i`
+		if err := exec(ctx, c.lost, fmt.Sprintf(seed, w.seed(w.scaled(scale)))); err != nil {
 			return err
 		}
 	}
 	if err := c.mark(ctx); err != nil {
+		return err
+	}
+	// With the file of healer init, these triggers fire for an apply worker and for a replay alike.
+	triggers := journal.Script("postgres") + `; select healer_ddl.set_order_triggers('public.t', true)`
+	if err := exec(ctx, c.laggard, triggers); err != nil {
 		return err
 	}
 	// Making the gap is not measured.
@@ -152,7 +159,7 @@ func (c *cluster) mark(ctx context.Context) (err error) {
 	if err := exec(ctx, c.laggard, `create table seed as select * from t`); err != nil {
 		return err
 	}
-	if err := exec(ctx, c.lost, `select pg_copy_logical_replication_slot('to_laggard', '`+gapStart+`')`); err != nil {
+	if err := exec(ctx, c.lost, `select pg_create_logical_replication_slot('`+gapStart+`', 'pgoutput')`); err != nil {
 		return err
 	}
 	return exec(ctx, c.source, `select pg_create_logical_replication_slot('`+recovery+`', 'pgoutput')`)
@@ -201,7 +208,7 @@ func (c *cluster) reset(ctx context.Context) error {
 		truncate t;
 		insert into t select * from seed;
 		delete from begun where id > 1;
-		select pg_replication_origin_xact_setup('%[2]s', '2020-01-01');
+		select pg_replication_origin_xact_setup('%[2]s', pg_xact_commit_timestamp(xmin)) from begun;
 		commit;
 		select pg_replication_origin_session_reset();
 		select pg_replication_origin_advance('%[1]s', '%[2]s')`, c.origin, c.floor)
@@ -218,7 +225,7 @@ func (c *cluster) reset(ctx context.Context) error {
 	return err
 }
 
-// heal replays the gap with rescue, from opening its two connections until the whole gap
+// heal replays the gap with rescue, from opening its connections until the whole gap
 // is durable on the laggard.
 func (c *cluster) heal(ctx context.Context, spill string) (time.Duration, apply.Report, error) {
 	c.made++
@@ -256,13 +263,21 @@ func (c *cluster) replay(ctx context.Context, clone, spill string) (report apply
 		return report, errors.Join(err, repl.Close(ctx))
 	}
 	defer func() { err = errors.Join(err, stream.Close(ctx)) }()
+	books, err := pgconn.Connect(ctx, c.source.DSN())
+	if err != nil {
+		return report, err
+	}
+	defer func() { err = errors.Join(err, books.Close(ctx)) }()
+	tables := []topology.TableName{{Schema: "public", Name: "t"}, {Schema: "public", Name: "begun"}}
 	before := ownCPU()
 	defer func() {
-		c.cpu = figures.Usage{Source: bench.CPU(int(repl.PID())), Agent: ownCPU() - before, Laggard: bench.CPU(int(conn.PID()))}
+		source := bench.CPU(int(repl.PID())) + bench.CPU(int(books.PID()))
+		c.cpu = figures.Usage{Source: source, Agent: ownCPU() - before, Laggard: bench.CPU(int(conn.PID()))}
 	}()
 	report, touched, err := replay.Replay(ctx, session, stream, replay.Gap{
 		Origin: "lost", Source: "source", SourceOrigin: c.sourceOrigin, Floor: c.floor, Watermark: c.watermark,
-		Tables:  []topology.TableName{{Schema: "public", Name: "t"}, {Schema: "public", Name: "begun"}},
+		Tables:  tables,
+		Books:   &replay.Books{Conn: books, Received: tables, Publications: []string{publication}},
 		Authors: map[string]string{c.sourceOrigin: "lost"},
 		Spill:   keyset.Spill{Dir: spill},
 	})
@@ -309,15 +324,32 @@ func (c *cluster) resume(ctx context.Context) (time.Duration, error) {
 	return took, dropSlot(ctx, c.lost, slot)
 }
 
-// check compares the laggard with the source, including commit timestamps.
+// alone runs SQL on the laggard in a session like that of a replay, and returns the processor time that it took.
+func (c *cluster) alone(ctx context.Context, sql string) (float64, error) {
+	if err := c.reset(ctx); err != nil {
+		return 0, err
+	}
+	conn, err := pgconn.Connect(ctx, c.laggard.DSN())
+	if err != nil {
+		return 0, err
+	}
+	session, err := apply.NewSession(ctx, conn, apply.Target{Node: "laggard", Origin: "lost", OriginName: c.origin})
+	if err != nil {
+		return 0, err
+	}
+	err = conn.Exec(ctx, sql).Close()
+	return bench.CPU(int(conn.PID())), errors.Join(err, session.Close(ctx))
+}
+
+// check compares the laggard with the source, including the commit timestamps of the rows that the gap wrote.
 func (c *cluster) check(ctx context.Context) error {
 	const digest = `select count(*) || ' ' || coalesce(sum(hashtextextended(t::text ||
-		case when $1 then pg_xact_commit_timestamp(xmin)::text else '' end, 0)), 0) from t`
-	want, err := localpg.Value[string](ctx, c.source, digest, !c.seeded)
+		case when v = id and note like 'seed%' then '' else pg_xact_commit_timestamp(xmin)::text end, 0)), 0) from t`
+	want, err := localpg.Value[string](ctx, c.source, digest)
 	if err != nil {
 		return err
 	}
-	got, err := localpg.Value[string](ctx, c.laggard, digest, !c.seeded)
+	got, err := localpg.Value[string](ctx, c.laggard, digest)
 	if err == nil && got != want {
 		err = fmt.Errorf("the laggard has %s, the source %s", got, want)
 	}
@@ -366,9 +398,9 @@ func awaitTrue(ctx context.Context, s *localpg.Server, sql string) error {
 	return await(ctx, func() (bool, error) { return localpg.Value[bool](ctx, s, sql) })
 }
 
-// await checks every few milliseconds until the condition holds.
+// await checks every few milliseconds until the condition holds. More checks would take a core from the apply worker.
 func await(ctx context.Context, cond func() (bool, error)) error {
-	tick := time.NewTicker(2 * time.Millisecond)
+	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for {
 		if ok, err := cond(); ok || err != nil {

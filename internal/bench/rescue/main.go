@@ -78,8 +78,9 @@ func race(ctx context.Context, o options, out io.Writer) (err error) {
 		}
 		defer func() { pprof.StopCPUProfile(); err = errors.Join(err, f.Close()) }()
 	}
-	results := figures.Replays{Scale: o.scale}
+	results := figures.Replays{}
 	for _, w := range workloads() {
+		w.name = fmt.Sprintf(w.name, w.scaled(o.scale))
 		if !strings.Contains(w.name, o.only) {
 			continue
 		}
@@ -103,7 +104,7 @@ func measure(ctx context.Context, w workload, o options, out io.Writer) (r figur
 		return r, err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
-	r = figures.Replay{Name: w.name, Target: w.target}
+	r = figures.Replay{Name: w.name}
 	healer := func() error {
 		took, _, err := c.heal(ctx, o.spill)
 		r.Healers, r.HealerCPU = append(r.Healers, took.Seconds()), c.cpu
@@ -132,8 +133,10 @@ func measure(ctx context.Context, w workload, o options, out io.Writer) (r figur
 		fmt.Fprintf(out, "%s, %d of %d: healer %.2f s, PostgreSQL %.2f s\n", w.name, rep+1, o.reps, last(r.Healers), last(r.Natives))
 	}
 	r.Healer, r.Native = bench.Median(r.Healers), bench.Median(r.Natives)
-	r.Ratio = r.Native / r.Healer
-	return r, nil
+	if w.bare != nil {
+		r.BareCPU, err = c.alone(ctx, w.bare(w.scaled(o.scale)))
+	}
+	return r, err
 }
 
 func last(v []float64) float64 {
