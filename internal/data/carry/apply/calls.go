@@ -186,17 +186,11 @@ func (c *Calls) drained(ctx context.Context) error {
 		}
 		// The error that ended the replay has already been returned, and only commits that the target has confirmed count. Wait
 		// for this result only to free the connection.
-		late := <-c.inFlight.done
+		<-c.inFlight.done
 		c.inFlight = nil
-		_ = late
 		return nil
 	}
-	if len(c.cur.commits) > 0 {
-		if err := c.submit(ctx); err != nil {
-			return err
-		}
-	}
-	if err := c.wait(ctx); err != nil {
+	if err := c.flushBatches(ctx); err != nil {
 		return err
 	}
 	return c.applier.drain(ctx)
@@ -204,6 +198,7 @@ func (c *Calls) drained(ctx context.Context) error {
 
 // rowByRow switches the transaction to row by row, and applies what was collected of it.
 func (c *Calls) rowByRow(ctx context.Context) error {
+	c.byRow = true
 	if err := c.flushBatches(ctx); err != nil {
 		return err
 	}
@@ -225,12 +220,8 @@ func (c *Calls) startRows() {
 	}
 }
 
-// flushBatches applies the complete transactions that precede the current one, which is applied row by row from here on.
+// flushBatches applies the complete transactions that precede the current one.
 func (c *Calls) flushBatches(ctx context.Context) error {
-	if c.byRow && c.inFlight == nil && len(c.cur.entries) == 0 {
-		return nil
-	}
-	c.byRow = true
 	if len(c.cur.commits) > 0 {
 		if err := c.submit(ctx); err != nil {
 			return err
@@ -245,16 +236,11 @@ func (c *Calls) shape(ch *Change) *shape {
 	if s, ok := ch.Table.shapes[string(c.applier.shape)]; ok {
 		return s
 	}
-	id := string(c.applier.shape)
-	if ch.Table.shapes == nil {
-		ch.Table.shapes = map[string]*shape{}
+	var s *shape
+	if ch.Table.Tab.Bulk.Possible && ch.canRun() && len(c.program.shapes) < maxShapes {
+		s = c.program.add(ch)
 	}
-	if !ch.Table.Tab.Bulk.Possible || !ch.canRun() || len(c.program.shapes) == maxShapes {
-		ch.Table.shapes[id] = nil
-		return nil
-	}
-	s := c.program.add(ch, c.rule)
-	ch.Table.shapes[id] = s
+	ch.Table.shapes[string(c.applier.shape)] = s
 	return s
 }
 

@@ -49,7 +49,9 @@ type Table struct {
 
 // NewTable returns the table for the changes of a relation.
 func NewTable(b *wal.Binding) *Table {
-	return &Table{Binding: b, statements: map[string]*Statement{}, anyOrder: b.Tab.Bulk.AnyOrder}
+	return &Table{
+		Binding: b, statements: map[string]*Statement{}, shapes: map[string]*shape{}, anyOrder: b.Tab.Bulk.AnyOrder,
+	}
 }
 
 // Key returns the row's key before the change; nil when there is none.

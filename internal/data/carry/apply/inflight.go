@@ -42,14 +42,11 @@ func (c *Calls) submitPart(ctx context.Context) error {
 	if err := c.wait(ctx); err != nil {
 		return err
 	}
+	if c.failed > 2 {
+		return c.rowByRow(ctx)
+	}
 	c.startRows()
 	b := c.takeBatch()
-	if c.failed > 2 {
-		c.byRow = true
-		err := c.redoRows(ctx, b, 0, len(b.entries))
-		c.recycle(b)
-		return err
-	}
 	b.endPart(c.program, c.tx.at)
 	c.part = min(2*c.part, maxPartBytes)
 	return c.launch(ctx, &call{b: b, part: true})
@@ -66,14 +63,13 @@ func (c *Calls) launch(ctx context.Context, f *call) error {
 	if f.part {
 		c.applier.open = true
 	}
+	c.inFlight = f
 	if f.b.copying {
-		c.inFlight = f
 		go func() { f.done <- c.runCopies(ctx, f, begin) }()
 		return nil
 	}
 	program := c.program.render()
 	load := db.Statement{SQL: c.program.loadSQL(), Params: f.b.params(c.program.columns)}
-	c.inFlight = f
 	go func() { f.done <- c.run(ctx, load, program, f.part, begin) }()
 	return nil
 }

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -23,7 +24,7 @@ import (
 // A temporary procedure would be prepared only once. But the server drops it when the session ends, and that transaction would
 // be the newest under the replication origin without being one of the origin node's; see progress.go.
 //
-// A program applies only changes that need no decision: new rows, and changes to rows that the Rule allows it to overwrite.
+// A program applies only changes that need no decision: new rows, and changes to rows that are older than they.
 // Anything else raises an error that aborts the transaction. The transaction is then applied again row by row, which
 // decides and counts conflicts.
 
@@ -54,7 +55,6 @@ type shape struct {
 	kind   wal.MsgKind
 	b      *Table
 	change *Change // a sample that determines the statement; it has no values
-	rule   Rule
 	params []Param
 	types  []string
 	// inline is set if the shape has its own variables.
@@ -121,13 +121,13 @@ func (c *Change) canRun() bool {
 }
 
 // add teaches the program to apply changes of the same kind, table and written columns as c, and returns that new shape.
-func (p *program) add(c *Change, r Rule) *shape {
+func (p *program) add(c *Change) *shape {
 	like := &Change{Kind: c.Kind, Table: c.Table, New: make(wal.Tuple, len(c.New))}
 	for i, d := range c.New {
 		like.New[i].Kind = d.Kind
 	}
-	s := &shape{id: len(p.shapes) + 1, kind: c.Kind, b: c.Table, change: like, rule: r}
-	like.programSQL(r, "", func(old bool, i int, typ string) string {
+	s := &shape{id: len(p.shapes) + 1, kind: c.Kind, b: c.Table, change: like}
+	like.programSQL("", func(old bool, i int, typ string) string {
 		s.params, s.types = append(s.params, Param{Old: old, At: i}), append(s.types, typ)
 		return ""
 	})
@@ -141,9 +141,13 @@ func (p *program) add(c *Change, r Rule) *shape {
 	return s
 }
 
+// olderSQL is the condition under which a program overwrites the row t. It implies Rule.later, and leaves to that the
+// rare cases that depend on the row's writer, because reading its replication origin costs several times as much.
+const olderSQL = "(" + db.StoredAt + " < healer_at) IS NOT FALSE"
+
 // programSQL renders the statement for a change. value renders each value, and is always called in the same order. from is an
 // additional FROM item, or empty.
-func (c *Change) programSQL(r Rule, from string, value func(old bool, i int, typ string) string) string {
+func (c *Change) programSQL(from string, value func(old bool, i int, typ string) string) string {
 	var names, values, sets []string
 	overriding := ""
 	for i, col := range c.Table.Columns {
@@ -168,7 +172,7 @@ func (c *Change) programSQL(r Rule, from string, value func(old bool, i int, typ
 	for i, k := range c.Table.Key {
 		where = append(where, "t."+schema.QuoteIdent(k.Name)+" "+k.EqualityOperator+" "+value(c.Kind == wal.MsgDelete, c.Table.KeyAt[i], k.Type))
 	}
-	where = append(where, strings.ReplaceAll(r.later(1), "$1::", "healer_at::"))
+	where = append(where, olderSQL)
 	if c.Kind == wal.MsgDelete {
 		if from != "" {
 			from = " USING " + from
@@ -188,6 +192,14 @@ func (s *shape) variable(i int) (name string, plain bool) {
 	return "healer_" + strconv.Itoa(s.id) + "_" + strconv.Itoa(i), !strings.Contains(s.types[i], ".")
 }
 
+// seriesSQL is a FROM item with the index of the first value of each change in a run, given the values per change.
+//
+// The planner expects 1000 rows of a series. It would join them to a table of up to some 30,000 rows by reading all of
+// it, also for a run of two. The LIMIT divides its estimate by 10, and the condition, which is always true, by 200.
+// So it looks up each row by its key. Settings against other joins would also affect the DDL that the session runs.
+const seriesSQL = "(SELECT i FROM (SELECT pg_catalog.generate_series(healer_p, 2147483647, %d) LIMIT healer_c) s(i) " +
+	"WHERE nullif(i, i) IS NULL) AS healer_k"
+
 // sql renders the statement with which this branch of the DO block applies its changes.
 func (a arm) sql() string {
 	s, i := a.shape, -1
@@ -195,11 +207,10 @@ func (a arm) sql() string {
 		return "(healer_v[" + at + " + " + strconv.Itoa(i) + "])::" + s.types[i]
 	}
 	if a.form == many {
-		width := strconv.Itoa(len(s.params))
-		from := "pg_catalog.generate_series(healer_p, healer_p + (healer_c - 1) * " + width + ", " + width + ") AS healer_k(i)"
-		return s.change.programSQL(s.rule, from, func(bool, int, string) string { i++; return element("healer_k.i") })
+		from := fmt.Sprintf(seriesSQL, len(s.params))
+		return s.change.programSQL(from, func(bool, int, string) string { i++; return element("healer_k.i") })
 	}
-	return s.change.programSQL(s.rule, "", func(bool, int, string) string {
+	return s.change.programSQL("", func(bool, int, string) string {
 		i++
 		if !s.inline {
 			return element("healer_p")

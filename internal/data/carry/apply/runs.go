@@ -23,8 +23,9 @@ type runs struct {
 	runs []run
 	// bytes is the size of their values.
 	bytes int
-	rows  rowSet
-	seed  maphash.Seed
+	// rows maps the hash of a row to the number of runs up to the last that changed it.
+	rows map[uint64]int
+	seed maphash.Seed
 	// closed is the number of leading runs that accept no more changes.
 	closed int
 }
@@ -39,7 +40,10 @@ const (
 
 func (t *runs) reset() {
 	t.runs, t.bytes, t.closed = t.runs[:0], 0, 0
-	t.rows.reset()
+	if len(t.rows) > keptRows { // a large map is slow to clear, also for the small transactions that follow
+		t.rows = nil
+	}
+	clear(t.rows)
 }
 
 func (t *runs) add(c *Change, s *shape) {
@@ -70,7 +74,7 @@ func (t *runs) find(c *Change, s *shape) int {
 		return 0
 	}
 	row := c.rowHash(t.seed)
-	first := max(t.rows.get(row)+1, t.closed, last-lookBack)
+	first := max(t.rows[row], t.closed, last-lookBack)
 	if !s.b.anyOrder {
 		first = max(first, last)
 	}
@@ -78,10 +82,13 @@ func (t *runs) find(c *Change, s *shape) int {
 	for at >= first && t.runs[at].shape != s {
 		at--
 	}
-	if at < first || at < 0 {
+	if at < first {
 		at = t.begin(s)
 	}
-	t.rows.put(row, at)
+	if t.rows == nil {
+		t.rows = map[uint64]int{}
+	}
+	t.rows[row] = at + 1
 	return at
 }
 
@@ -115,65 +122,4 @@ func (c *Change) rowHash(seed maphash.Seed) uint64 {
 func bits64(h uint64) uint64 {
 	h = (h ^ h>>31) * 0x9e3779b97f4a7c15
 	return h ^ h>>29
-}
-
-// rowSet is a hash table that maps a row's hash to the last run (group of similar changes) that changed the row.
-type rowSet struct {
-	slots []rowSlot
-	used  int
-	// round is the current generation. Slots of any other generation are free, which makes reset cheap.
-	round uint32
-}
-
-type rowSlot struct {
-	row   uint64
-	round uint32
-	run   int32
-}
-
-func (s *rowSet) reset() {
-	s.used = 0
-	s.round++
-	if s.round == 0 || s.slots == nil || len(s.slots) > 1<<18 {
-		s.slots, s.round = make([]rowSlot, 64), 1
-	}
-}
-
-// slot returns the hash table's entry for a row's hash or, if there is none, the free entry in which to store it.
-func (s *rowSet) slot(row uint64) *rowSlot {
-	mask := uint64(len(s.slots) - 1) //nolint:gosec // slots is not empty
-	for i := bits64(row) & mask; ; i = (i + 1) & mask {
-		if e := &s.slots[i]; e.round != s.round || e.row == row {
-			return e
-		}
-	}
-}
-
-// get returns the index of the last run (group of similar changes) that changed the row with this hash; -1 if there is none.
-func (s *rowSet) get(row uint64) int {
-	if s.slots == nil {
-		s.reset()
-	}
-	if e := s.slot(row); e.round == s.round {
-		return int(e.run)
-	}
-	return -1
-}
-
-func (s *rowSet) put(row uint64, run int) {
-	e := s.slot(row)
-	if e.round != s.round {
-		s.used++
-	}
-	*e = rowSlot{row: row, round: s.round, run: int32(run)} //nolint:gosec // a batch is bounded
-	if 2*s.used < len(s.slots) {
-		return
-	}
-	old := s.slots
-	s.slots = make([]rowSlot, 2*len(old))
-	for _, e := range old {
-		if e.round == s.round {
-			*s.slot(e.row) = e
-		}
-	}
 }

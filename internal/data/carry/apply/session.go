@@ -122,22 +122,19 @@ func (s *Session) acquire(ctx context.Context) (err error) {
 // any Session for the origin from being opened there. If one is already open, KeepOut fails with a Fault of class
 // Conflict and code "lock_held".
 func KeepOut(ctx context.Context, conn *pgconn.PgConn, node, origin string) error {
-	if _, err := db.Query(ctx, conn, `SELECT pg_catalog.set_config('application_name', $1, false)`, []byte(topology.RejoinSession)); err != nil {
-		return fmt.Errorf("%s: cannot take the advisory lock that keeps two recoveries from running at once: %w", node, err)
-	}
 	return lock(ctx, conn, "pg_try_advisory_lock_shared", node, origin)
 }
 
 // TakeBack takes a node's recovery lock on that node itself, in exclusive mode, until the session of conn ends. A recovery
 // never takes the lock there, so it serves to let only one agent at a time bring the node back.
 func TakeBack(ctx context.Context, conn *pgconn.PgConn, node string) error {
-	if _, err := db.Query(ctx, conn, `SELECT pg_catalog.set_config('application_name', $1, false)`, []byte(topology.RejoinSession)); err != nil {
-		return fmt.Errorf("%s: cannot take the advisory lock that keeps two recoveries from running at once: %w", node, err)
-	}
 	return lock(ctx, conn, "pg_try_advisory_lock", node, node)
 }
 
 func lock(ctx context.Context, conn *pgconn.PgConn, by, node, origin string) error {
+	if _, err := db.Query(ctx, conn, `SELECT pg_catalog.set_config('application_name', $1, false)`, []byte(topology.RejoinSession)); err != nil {
+		return fmt.Errorf("%s: cannot take the advisory lock that keeps two recoveries from running at once: %w", node, err)
+	}
 	got, err := db.Query(ctx, conn, `SELECT pg_catalog.`+by+`($1)`, strconv.AppendInt(nil, topology.RecoveryLock(origin), 10))
 	if err != nil {
 		return fmt.Errorf("%s: cannot take the advisory lock that keeps two recoveries from running at once: %w", node, err)

@@ -128,6 +128,39 @@ func TestProgramsFallBackToRows(t *testing.T) {
 	}
 }
 
+// TestProgramsFindRowsByKey replays short runs on a table so small that the planner would rather scan it. One row has a
+// later timestamp of the origin itself, as after a step of its clock, which is no conflict.
+func TestProgramsFindRowsByKey(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t, programSchema(), programSeed)
+	l.Exec("n1", `do $$ begin for i in 1..200 loop
+		update t set v = 0 where id in (i, 200 + i); delete from t where id in (400 + i, 600 + i);
+		commit; end loop; end $$`)
+	l.lose()
+	l.Exec("n3", `select pg_replication_origin_session_setup('`+l.origin("n3", "n1")+`');
+		begin; update t set v = v where id = 200;
+		select pg_replication_origin_xact_setup('0/1', now() + '1 hour'); commit;
+		select pg_replication_origin_session_reset(); analyze t`)
+	gap := l.gap()
+	gap.Books = nil
+	report, _, err := l.replayGap("n3", gap)
+	l.Must(err)
+	if report.Applied != 200 || report.Conflicts.Total() != 0 {
+		t.Errorf("%d transactions, %d conflicts", report.Applied, report.Conflicts.Total())
+	}
+	const statistics = ` from pg_stat_user_tables where relname = 't'`
+	l.eventually("the session has reported its work", func() bool {
+		return l.Text("n3", `select (n_tup_del >= 400)::text`+statistics) == "true"
+	})
+	read, err := strconv.Atoi(l.Text("n3", `select (seq_tup_read + idx_tup_fetch)::text`+statistics))
+	l.Must(err)
+	if read > 4000 {
+		t.Errorf("%d rows were read to change 800", read)
+	}
+	l.same("t")
+}
+
 // inOrder expects n1's transactions in the laggard's log, each once and in order.
 func (l *lab) inOrder(want int64) {
 	l.Helper()
