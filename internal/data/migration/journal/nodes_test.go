@@ -151,6 +151,7 @@ func TestSetLoggedKeepsTheRowsOfOtherNodes(t *testing.T) {
 
 // Only the primary has the rows of an unlogged table, so old ones must not stand in the way of its constraints.
 func TestFollowerForgetsTheRowsOfAnUnloggedTable(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	follower := func(t *testing.T) lab { return plainRoles(t, "app") }
 	for name, c := range map[string]struct {
@@ -180,6 +181,7 @@ func TestFollowerForgetsTheRowsOfAnUnloggedTable(t *testing.T) {
 
 // n2 has made its indexes in the other order, as a node that was filled from a dump may have.
 func TestIndexesOfPartitionsGetTheOriginsNames(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := superusers(t)
 	l.migrate("CREATE TABLE p (k int, v int) PARTITION BY LIST (k); CREATE INDEX sorted ON p (v); CREATE INDEX hashed ON p USING hash (v)")

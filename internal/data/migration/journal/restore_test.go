@@ -116,6 +116,7 @@ func (b backup) isRefused(commands ...string) {
 }
 
 func TestOwnDumpIsRestored(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := superusers(t)
 	l.migrate(shop)
@@ -168,6 +169,7 @@ func TestUnrecordedRestoreIsEnded(t *testing.T) {
 }
 
 func TestAgentsPinTheTriggersAgain(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := plainRoles(t, "app")
 	l.Exec("n1", "SELECT healer_ddl.set_dependencies('n')") // as after pg_upgrade

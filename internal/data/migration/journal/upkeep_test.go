@@ -70,6 +70,7 @@ func (l lab) goesOn() {
 }
 
 func TestUpgradedNodeGoesOn(t *testing.T) {
+	pgtest.Exhaustive(t)
 	pgtest.NeedsMajors(t, 17, 18)
 	l := recording(t, 17, func(lab) {})
 	for _, n := range l.Mesh.Names() {
@@ -84,6 +85,7 @@ func TestUpgradedNodeGoesOn(t *testing.T) {
 
 // A standby has none of the unlogged objects' contents.
 func TestPromotedStandbyGoesOn(t *testing.T) {
+	pgtest.Exhaustive(t)
 	pgtest.NeedsMajors(t, 18)
 	var standby *localpg.Standby
 	l := recording(t, 18, func(l lab) {
