@@ -48,10 +48,11 @@ func (s *Scheduler) doChores(ctx context.Context, w planner.World, d planner.Dec
 // attempt runs chores and reports their results. The planner asks for a failed one again in each pass, so its failure
 // ends when it is no longer due.
 func (s *Scheduler) attempt(ctx context.Context, due []chore) {
-	for name := range s.attempted.Range {
+	for key := range s.attempted.Range {
+		name, _ := key.(string)
 		if !slices.ContainsFunc(due, func(c chore) bool { return c.name == name }) {
 			s.attempted.Delete(name)
-			s.Note(name.(string), nil)
+			s.Note(name, nil)
 		}
 	}
 	for _, c := range due {

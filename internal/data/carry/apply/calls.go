@@ -186,7 +186,7 @@ func (c *Calls) drained(ctx context.Context) error {
 		}
 		// The error that ended the replay has already been returned, and only commits that the target has confirmed count. Wait
 		// for this result only to free the connection.
-		<-c.inFlight.done
+		<-c.inFlight.done //nolint:errcheck // see above
 		c.inFlight = nil
 		return nil
 	}
