@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -140,6 +141,16 @@ func TestFailoverIsNoLoss(t *testing.T) {
 	standby := c.withStandby(true)
 	c.startAll()
 	seen := c.kinds("n2")
+	// If the failover delays a link for five seconds, its rows are compared. No other plan may run.
+	c.eachEvent("n2", func(e events.Event) {
+		var step struct{ Kind string }
+		if e.Kind() != events.RecoveryStep {
+			return
+		}
+		if err := json.Unmarshal(e.Data, &step); err != nil || step.Kind != "compare" {
+			t.Errorf("a recovery has run: %s", e.Data)
+		}
+	})
 	c.Exec("n1", `INSERT INTO account SELECT i, 'n1', i FROM generate_series(80001, 80100) i`)
 	c.Eventually("the standby has the slots", func() error {
 		got, err := localpg.Value[int64](ctx, standby, `SELECT count(*) FROM pg_replication_slots WHERE synced AND NOT temporary AND invalidation_reason IS NULL AND slot_name ~ '^sub_'`)
@@ -169,7 +180,7 @@ func TestFailoverIsNoLoss(t *testing.T) {
 		}
 		return nil
 	})
-	if got := seen(); got[events.NodeFailed] != 0 || got[events.RecoveryStarted] != 0 || got[events.NodeRefuted] == 0 {
+	if got := seen(); got[events.NodeFailed] != 0 || got[events.NodeRefuted] == 0 {
 		t.Errorf("a node was judged lost, or not even suspected: %v", got)
 	}
 }
