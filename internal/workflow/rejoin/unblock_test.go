@@ -3,6 +3,7 @@ package rejoin
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -108,13 +109,15 @@ func TestComparisonUnblocksWorkers(t *testing.T) {
 type unseen struct {
 	step.Engine
 	run   *Run
-	shown bool
+	shown atomic.Bool // a wait and its search for blocking rows observe at the same time
 }
 
 func (e *unseen) ObserveAll(ctx context.Context, lost ...string) topology.Observation {
 	obs := e.Engine.ObserveAll(ctx, lost...)
-	e.shown = e.shown || e.run != nil && len(e.run.waiter.Removed()) > 0
-	if !e.shown {
+	if e.run != nil && len(e.run.waiter.Removed()) > 0 {
+		e.shown.Store(true)
+	}
+	if !e.shown.Load() {
 		workflowtest.HideProvider(obs, "n2", "n3")
 	}
 	return obs
