@@ -34,6 +34,8 @@ type chore struct {
 	name       string
 	background bool
 	do         func() error
+	// againAfter keeps a background chore that has failed from running in the next passes.
+	againAfter time.Duration
 }
 
 // doChores carries out the chores of a decision.
@@ -57,9 +59,14 @@ func (s *Scheduler) attempt(ctx context.Context, due []chore) {
 	}
 	for _, c := range due {
 		run := func() {
-			if err := c.do(); ctx.Err() == nil {
-				s.Note(c.name, err)
-				s.attempted.Store(c.name, true)
+			err := c.do()
+			if ctx.Err() != nil {
+				return
+			}
+			s.Note(c.name, err)
+			s.attempted.Store(c.name, true)
+			if err != nil {
+				_ = postgres.Pause(ctx, c.againAfter) // it fails only when the agent stops
 			}
 		}
 		if c.background {
@@ -74,7 +81,12 @@ func (s *Scheduler) chores(ctx context.Context, w planner.World, due planner.Cho
 	now := func(name string, do func() error) { all = append(all, chore{name: name, do: do}) }
 	beside := func(name string, do func() error) { all = append(all, chore{name: name, background: true, do: do}) }
 	for _, name := range due.StopStreaming {
-		beside("set streaming = off on subscription "+name, func() error { return s.stopStreaming(ctx, name) })
+		all = append(all, chore{
+			name:       "set streaming = off on subscription " + name,
+			background: true,
+			do:         func() error { return s.stopStreaming(ctx, name) },
+			againAfter: alterAgainAfter,
+		})
 	}
 	for _, c := range due.Crashes {
 		now("record the crash of "+c.Node+" on "+c.Subscription.Provider, func() error { return s.noteCrash(ctx, c) })
@@ -116,7 +128,6 @@ func (s *Scheduler) markBacklog(ctx context.Context, of planner.Backlog) error {
 // stopStreaming sets streaming = off on a subscription of this node, whose apply worker then restarts.
 func (s *Scheduler) stopStreaming(ctx context.Context, subscription string) error {
 	if err := access.StopStreaming(ctx, s.Servers[s.Node], subscription); err != nil {
-		_ = postgres.Pause(ctx, alterAgainAfter) // it fails only when the agent stops
 		return err
 	}
 	s.Log.Info("set streaming = off, because PostgreSQL can stream rows that were rolled back",

@@ -3,6 +3,8 @@ package reconcile
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestFailedChoreIsReportedWhileItIsDue(t *testing.T) {
@@ -30,4 +32,25 @@ func TestFailedChoreIsReportedWhileItIsDue(t *testing.T) {
 	if results["late"] != nil {
 		t.Errorf("a chore that failed when it was no longer due is still reported: %v", results)
 	}
+}
+
+func TestFailedChoreIsReportedBeforeItsPause(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		reports := make(chan error, 3)
+		s := new(Scheduler)
+		s.Note = func(_ string, err error) { reports <- err }
+		s.Go = func(run func()) { go run() }
+		fail := func() error { return errors.New("permission denied") }
+		due := []chore{{name: "alter", background: true, do: fail, againAfter: time.Minute}}
+
+		for pass, want := range []int{1, 1, 2} {
+			s.attempt(t.Context(), due)
+			synctest.Wait()
+			if len(reports) != want {
+				t.Errorf("%d failures are reported after pass %d, want %d", len(reports), pass, want)
+			}
+			<-time.After(40 * time.Second)
+		}
+	})
 }
