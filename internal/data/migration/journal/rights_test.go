@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"healer/internal/data/migration/journal/journaltest"
+	"healer/internal/data/server/owner"
 )
 
 // The application owns the subscriptions here, and so the journal: the most that a client can have.
@@ -11,6 +12,11 @@ func TestClientsGainNoRights(t *testing.T) {
 	t.Parallel()
 	l := plainRoles(t, "app")
 	l.expect("n1", "SELECT relowner::regrole FROM pg_class WHERE oid = 'healer_ddl.journal'::regclass", "app")
+	code, err := owner.ReadCode(t.Context(), l.session("n1", "healer").PgConn(), nil)
+	l.Must(err)
+	if len(code) > 0 {
+		t.Errorf("Healer's triggers count as the application's code: %v", code)
+	}
 	l.migrate(`CREATE FUNCTION noop() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
 		CREATE FUNCTION same(jsonb) RETURNS jsonb IMMUTABLE LANGUAGE sql AS 'SELECT $1'; CREATE DOMAIN mine AS jsonb`)
 

@@ -25,6 +25,12 @@ type Code struct {
 // PlainSQL selects the roles that do not already have Healer's privileges and are not among the trusted roles, $1.
 const PlainSQL = `SELECT oid FROM pg_roles WHERE rolname <> ALL (coalesce($1::text[], '{}')) AND NOT pg_has_role(oid, current_user, 'MEMBER')`
 
+// journalTriggersSQL selects Healer's triggers on the journal. That table belongs to the subscriptions' owner, who has
+// not chosen them.
+const journalTriggersSQL = `SELECT g.oid FROM pg_trigger g JOIN pg_class c ON c.oid = g.tgrelid
+	JOIN pg_proc p ON p.oid = g.tgfoid AND p.pronamespace = c.relnamespace JOIN pg_roles r ON r.oid = p.proowner
+	WHERE c.relnamespace = to_regnamespace('healer_ddl') AND c.relname = 'journal' AND r.rolsuper AND g.tgqual IS NULL`
+
 // CodeSQL selects, as JSON, the Code of the roles that PlainSQL selects. It locks no table.
 //
 // A role's code is a function or operator that it owns, a rule, or its call of another role's function that can do more than
@@ -40,6 +46,7 @@ const CodeSQL = `WITH RECURSIVE plain AS (` + PlainSQL + `
 	UNION ALL SELECT 'pg_class'::regclass::oid, partrelid, partrelid, 0, partexprs::text FROM pg_partitioned_table
 	UNION ALL SELECT tableoid, oid, stxrelid, 0, stxexprs::text FROM pg_statistic_ext
 	UNION ALL SELECT tableoid, oid, tgrelid, 0, concat(':funcid ', tgfoid, ' ', tgqual) FROM pg_trigger WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal
+		AND oid NOT IN (` + journalTriggersSQL + `)
 ), used AS (
 	SELECT x.class, x.id, coalesce(c.relowner, t.typowner) AS caller, starts_with(m[1], ':opno') AS operator, split_part(m[1], ' ', 2)::oid AS callee
 	FROM expression x LEFT JOIN pg_class c ON c.oid = x.rel LEFT JOIN pg_type t ON t.oid = x.typ, regexp_matches(x.tree, ':(?:funcid|opfuncid|opno) [0-9]+', 'g') m
