@@ -88,6 +88,9 @@ func (p *page) table(head []string, rows [][]cell) {
 		heading = append(heading, cell{text: h, tone: faint})
 	}
 	rows = append([][]cell{heading}, rows...)
+	for _, row := range rows {
+		joinLines(row)
+	}
 	widths := p.fitting(columnWidths(rows))
 	p.b.WriteByte('\n')
 	for i, row := range rows {
@@ -97,6 +100,14 @@ func (p *page) table(head []string, rows [][]cell) {
 				p.line(cell{"  " + strings.ToLower(head[j]) + ": " + row[j].text, row[j].tone})
 			}
 		}
+	}
+}
+
+// joinLines puts each cell on one line, or the cells after it would leave their columns. The last keeps its lines,
+// because it may be commands to copy.
+func joinLines(row []cell) {
+	for i := range len(row) - 1 {
+		row[i].text = strings.NewReplacer("\n\t", " ", "\n", " ").Replace(row[i].text)
 	}
 }
 
@@ -144,6 +155,7 @@ func (t *Table) Row(cells ...any) {
 	for i, c := range cells {
 		row[i].text = fmt.Sprint(c)
 	}
+	joinLines(row)
 	t.rows = append(t.rows, row)
 }
 
