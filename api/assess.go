@@ -342,7 +342,8 @@ func assessNATS(s Status) (out []Reason) {
 		}
 		out = append(out, degraded("events", "events: %s", why))
 	case !s.NATS.StreamReady:
-		out = append(out, degraded("events", "events: the NATS stream has no leader"))
+		out = append(out, degraded("events", "events: the NATS stream has no leader; if that lasts, check that "+
+			"most NATS servers run, and reach each other at their cluster addresses"))
 	}
 	return out
 }

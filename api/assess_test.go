@@ -292,7 +292,8 @@ func TestAssess(t *testing.T) {
 			func(s *api.Status) { s.Slots, s.Nodes = nil, s.Nodes[:2] }, api.Healthy, []string{},
 		},
 		"NATS away":   {func(s *api.Status) { s.NATS = api.NATS{} }, api.Degraded, []string{"events: NATS is not connected"}},
-		"stream away": {func(s *api.Status) { s.NATS.StreamReady = false }, api.Degraded, []string{"events: the NATS stream has no leader"}},
+		"stream away": {func(s *api.Status) { s.NATS.StreamReady = false }, api.Degraded, []string{"events: the NATS stream has no leader; " +
+			"if that lasts, check that most NATS servers run, and reach each other at their cluster addresses"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
