@@ -291,7 +291,7 @@ func TestAssess(t *testing.T) {
 		"no recovery slots, and no third node whose transactions they would hold": {
 			func(s *api.Status) { s.Slots, s.Nodes = nil, s.Nodes[:2] }, api.Healthy, []string{},
 		},
-		"NATS away":   {func(s *api.Status) { s.NATS = api.NATS{} }, api.Degraded, []string{"events: NATS is not connected"}},
+		"NATS away": {func(s *api.Status) { s.NATS = api.NATS{} }, api.Degraded, []string{"events: NATS is not connected"}},
 		"stream away": {func(s *api.Status) { s.NATS.StreamReady = false }, api.Degraded, []string{"events: the NATS stream has no leader; " +
 			"if that lasts, check that most NATS servers run, and reach each other at their cluster addresses"}},
 	} {
