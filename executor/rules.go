@@ -33,7 +33,7 @@ func rulesOf(k planner.Kind) rules {
 	}
 }
 
-// actsOn lists the servers that a step needs. A release for a lost target needs only the server that has the clone.
+// actsOn lists the servers that a step needs. A release does not need a target that is lost.
 func (r rules) actsOn(p planner.Plan, s planner.Step) []string {
 	if r.joinsAnew {
 		return append([]string{p.Node}, p.Survivors...)
@@ -49,9 +49,8 @@ func (r rules) actsOn(p planner.Plan, s planner.Step) []string {
 		p.Kind == planner.Schema && s.Node == p.Node {
 		out = append(out, p.Survivors...)
 	}
-	if s.Kind == planner.StepDrain { // it may wait for a stopped link, which must not hold up another node's recovery
-		out = append(out, p.Readers...)
-	}
+	// Any step of a rejoin may query or wait for all readers, which must not hold up the recovery of one of them.
+	out = append(out, p.Readers...)
 	if r.needsNode && s.Kind != planner.StepRelease {
 		out = append(out, p.Node)
 	}

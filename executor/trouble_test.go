@@ -462,3 +462,32 @@ func (doesNothing) Check(context.Context, planner.Plan, planner.Step) (bool, str
 func (doesNothing) Apply(context.Context, planner.Plan, planner.Step) (executor.Result, error) {
 	return executor.Result{}, nil
 }
+
+// A step for one reader also queries the others. Its retries must not hold up the recovery of one that is lost.
+func TestReaderLostDuringARejoin(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []planner.StepKind{planner.StepCheck, planner.StepUnfence} {
+		t.Run(string(kind), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				b := newBench(t, newMesh(30, 10, 20), &bus{}, "n1")
+				if o := b.recover(t, t.Context()); o.State != executor.Verified {
+					t.Fatal(o.Err)
+				}
+				b.mesh.backUp = true
+				plan, _ := b.mesh.plan(planner.Rejoin)
+				b.mesh.trouble = func(_ context.Context, s planner.Step) error {
+					if s.Kind != kind || s.Node == "n2" {
+						return nil
+					}
+					b.mesh.kill("n2")
+					return transient()
+				}
+				o := b.exec.Run(t.Context(), plan)
+				if o.State != executor.Failed || !o.Replan || o.Duration > time.Second {
+					t.Errorf("run ended %s after %s, %v", o.State, o.Duration, o.Err)
+				}
+			})
+		})
+	}
+}
