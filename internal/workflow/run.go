@@ -214,6 +214,7 @@ func (r *run) recovery() *recovery.Run {
 
 func (r *run) rejoin() *rejoin.Run {
 	w := rejoin.New(r.Engine, r.gaps(), r.waiter, r)
+	w.Links = r.duplicates
 	if r.deliversUnsent() {
 		w.Unsent = r.duplicates
 		nodes := append([]string{r.job.Plan.Node}, r.job.Plan.Readers...)
@@ -222,7 +223,7 @@ func (r *run) rejoin() *rejoin.Run {
 	}
 	if r.handlesDeposedTail() {
 		w.Terms = &rejoin.Terms{
-			Links: r.duplicates, OneWriter: r.Config.Writers == config.WritersPrimary, ByColumn: len(r.Config.ByColumn) > 0, Primary: r.Primary,
+			OneWriter: r.Config.Writers == config.WritersPrimary, ByColumn: len(r.Config.ByColumn) > 0, Primary: r.Primary,
 			ReadOnly: r.makeReadOnly,
 		}
 		if r.deposesWriters() {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"healer/api"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
@@ -276,17 +275,16 @@ func TestDoubtfulProgressIsNotTrusted(t *testing.T) {
 	for _, n := range c.Mesh.Names() {
 		c.start(n)
 	}
-	c.await("the refusal is reported", func() error {
-		s, err := c.nodes.Status(c.Context(), laggard)
-		if err != nil {
-			return err
-		}
-		if s.Last == nil || s.Last.State != api.RecoveryFailed || !strings.Contains(s.Last.Error, "no other reachable node has that transaction") {
-			return fmt.Errorf("last recovery: %+v, refusals: %+v", s.Last, s.Refusals)
-		}
-		return nil
+	c.await("the lost node rejoins without the source", func() error {
+		return c.zero(laggard, `select count(*) from pg_subscription
+			where not subenabled and subname = '`+localpg.SubscriptionName(laggard, lost)+`'`)
 	})
-	c.Must(c.count(laggard, `select 1 - count(*) from pg_subscription where not subenabled and subname = '`+localpg.SubscriptionName(laggard, lost)+`'`))
+	if !strings.Contains(c.nodes.Tails(1000), "no other reachable node has that transaction") {
+		t.Error("the recovery has trusted the progress")
+	}
+	if diff := cmp.Diff(c.rows(lost, "t", true), c.rows(laggard, "t", true)); diff != "" {
+		t.Errorf("the subscription goes on without the transaction:\n%s", diff)
+	}
 
 	c.Must(c.Mesh.Node(source).Start(c.Context()))
 	c.healthy()

@@ -28,7 +28,12 @@ func (r *Resolver) Session(ctx context.Context, n topology.NodeState, sub topolo
 
 // ApplyUntil uses such a session to apply what the provider committed before the LSN until, resolving duplicates as link
 // healing does. The subscription stays disabled, and the caller must arrange for the rows to be compared.
-func (r *Resolver) ApplyUntil(ctx context.Context, s *apply.Session, sub topology.Subscription, until topology.LSN) error {
+//
+// It reads from the LSN from. If that is before the progress, it also applies the transaction at the progress, unless
+// that has committed.
+func (r *Resolver) ApplyUntil(ctx context.Context, s *apply.Session, sub topology.Subscription,
+	from, until topology.LSN,
+) error {
 	node := s.Target.Node
 	provider, err := r.nodes.Observed(sub.Provider)
 	if err != nil {
@@ -48,7 +53,7 @@ func (r *Resolver) ApplyUntil(ctx context.Context, s *apply.Session, sub topolog
 	if err != nil {
 		return postgres.Wrap(node, err)
 	}
-	backlog := duplicates.Backlog(provider.Name, node, s.Progress())
+	backlog := duplicates.Backlog(provider.Name, node, from)
 	_, err = replay.ReplayBacklog(ctx, s, backlog, gap, func(ctx context.Context, from topology.LSN) (*wal.Stream, error) {
 		stream, err := r.NextUntil(ctx, node, sub, from, until)
 		return stream, postgres.Wrap(provider.Name, err)

@@ -6,14 +6,19 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"healer/executor"
 	"healer/internal/codes"
+	"healer/internal/data/carry/apply"
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
 )
+
+// recheckLimit is how long a node stays out while the last transaction of its stuck recovery is checked.
+const recheckLimit = 20 * time.Second
 
 // abandons reports whether the plan gives up a stuck recovery on the laggard.
 func abandons(p planner.Plan, laggard string) bool {
@@ -40,10 +45,32 @@ func (r *Run) applyRelease(ctx context.Context, p planner.Plan, s planner.Step) 
 		}
 	}
 	r.everyRow.Store(true)
+	if err := r.redoAborted(ctx, laggard, p.Node); err != nil {
+		r.Log.Warn("the last replayed transaction may be missing until the rows are compared",
+			"node", laggard.Name, "error", err)
+	}
 	sub, _ := laggard.From(p.Node)
 	evidence := fmt.Sprintf("the recovery is given up; %s sends its transactions after %s itself", p.Node, sub.Progress)
 	_, err = r.gaps.Release(ctx, p, s)
 	return executor.Result{Evidence: evidence}, err
+}
+
+// redoAborted applies the transaction at the laggard's progress again if a replay was killed during its commit. An
+// abort moves the progress too, so the subscription would skip it.
+func (r *Run) redoAborted(ctx context.Context, laggard topology.NodeState, origin string) error {
+	gap, marked := laggard.GapOf(origin)
+	sub, stopped := stoppedByFence(laggard, origin)
+	if !marked || !stopped || sub.Progress <= gap.From {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, recheckLimit)
+	defer cancel()
+	return r.inSession(ctx, laggard, sub, func(s *apply.Session) error {
+		if proven, err := s.Proven(ctx); err != nil || proven {
+			return err
+		}
+		return r.Links.ApplyUntil(ctx, s, sub, gap.From, s.Progress())
+	})
 }
 
 // outOfMesh returns the laggard's providers that are down or fenced, which includes the returned node.

@@ -98,8 +98,9 @@ func (d *deposed) reconnect() {
 func (d *deposed) newRun() *Run {
 	gaps, waiter := d.Parts(d.ctx, d.Engine, d.lost...)
 	r := New(d.engine, gaps, waiter, nil)
-	r.Terms = &Terms{Links: linkheal.NewResolver(d.Engine, r.Nodes), OneWriter: d.oneWriter, Primary: func() string { return "n2" }}
-	r.Unsent, r.Terms.ByColumn = r.Terms.Links, len(d.Config.ByColumn) > 0
+	r.Links = linkheal.NewResolver(d.Engine, r.Nodes)
+	r.Terms = &Terms{OneWriter: d.oneWriter, Primary: func() string { return "n2" }}
+	r.Unsent, r.Terms.ByColumn = r.Links, len(d.Config.ByColumn) > 0
 	r.Terms.ReadOnly = func(_ context.Context, node string) error {
 		d.closed = append(d.closed, node)
 		return nil

@@ -39,6 +39,8 @@ type Engine interface {
 // Run is the state of one run of a plan of kind planner.Rejoin.
 type Run struct {
 	*step.Nodes
+	// Links reads the node's WAL, and applies it in place of a disabled subscription.
+	Links *linkheal.Resolver
 	// Unsent, if set, applies the node's unsent transactions instead of leaving them to PostgreSQL's apply workers.
 	Unsent *linkheal.Resolver
 	// Convert, if set, returns the options with which Unsent adapts them to the conversions that the node has missed.

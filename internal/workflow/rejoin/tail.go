@@ -123,7 +123,7 @@ func (r *Run) advanceReader(ctx context.Context, reader, node string, marks []ta
 	return r.inSession(ctx, n, sub, func(s *apply.Session) (err error) {
 		for _, m := range marks {
 			if err == nil && s.Progress() < m.From {
-				err = r.Terms.Links.ApplyUntil(ctx, s, sub, m.From)
+				err = r.Links.ApplyUntil(ctx, s, sub, s.Progress(), m.From)
 			}
 			to := m.From
 			if m.undone {
@@ -139,7 +139,7 @@ func (r *Run) advanceReader(ctx context.Context, reader, node string, marks []ta
 
 // inSession calls do in an apply session that holds the subscription's replication origin, and releases the origin afterwards.
 func (r *Run) inSession(ctx context.Context, n topology.NodeState, sub topology.Subscription, do func(*apply.Session) error) error {
-	s, err := r.Terms.Links.Session(ctx, n, sub)
+	s, err := r.Links.Session(ctx, n, sub)
 	if err != nil {
 		return err
 	}
@@ -283,7 +283,7 @@ func (r *Run) openLog(ctx context.Context, reader string, sub topology.Subscript
 		return tail.Log{}, postgres.Wrap(node, err)
 	}
 	return tail.Log{Node: node, Conn: conn, Open: func(ctx context.Context, from, until topology.LSN) (*wal.Stream, error) {
-		stream, err := r.Terms.Links.NextUntil(ctx, reader, sub, from, until)
+		stream, err := r.Links.NextUntil(ctx, reader, sub, from, until)
 		return stream, postgres.Wrap(node, err)
 	}}, nil
 }

@@ -6,14 +6,12 @@ import (
 
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/rules/term"
-	"healer/internal/workflow/linkheal"
 	"healer/topology"
 )
 
 // Terms is what a rejoin needs to preserve the history written by successive primaries. A term is one node's
 // time as the primary.
 type Terms struct {
-	Links *linkheal.Resolver
 	// OneWriter is set if clients may write only on the primary.
 	OneWriter bool
 	// Quorum is the one that the node had when it was lost, if every node takes writes under commit: quorum.
