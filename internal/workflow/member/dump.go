@@ -140,7 +140,8 @@ func pgDump(ctx context.Context, bin string, n config.Node, args ...string) (*ex
 		return nil, fmt.Errorf("cannot use the dsn of node %s: %w", n.Name, err)
 	}
 	cmd := exec.CommandContext(ctx, filepath.Join(bin, "pg_dump"), append(args, "--dbname="+dsn.Without("password").String())...)
-	cmd.Env = append(os.Environ(), "PGCONNECT_TIMEOUT=10")
+	// By its name agents tell the session from those of clients, which they end on a node that stops taking writes.
+	cmd.Env = append(os.Environ(), "PGCONNECT_TIMEOUT=10", "PGAPPNAME=healer pg_dump")
 	if password := dsn.Get("password"); password != "" { // keep it out of the process list
 		cmd.Env = append(cmd.Env, "PGPASSWORD="+password)
 	}
