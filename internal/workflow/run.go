@@ -216,7 +216,7 @@ func (r *run) rejoin() *rejoin.Run {
 	w := rejoin.New(r.Engine, r.gaps(), r.waiter, r)
 	w.Links = r.duplicates
 	if r.deliversUnsent() {
-		w.Unsent = r.duplicates
+		w.DeliversUnsent = true
 		nodes := append([]string{r.job.Plan.Node}, r.job.Plan.Readers...)
 		o := schemachange.Options{Config: r.Config, Engine: r.Engine, Servers: r.Servers, Sound: nodes}
 		w.Convert = schemachange.New(r.nodes, r.duplicates, o).ConvertUnsent

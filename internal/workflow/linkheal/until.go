@@ -26,13 +26,13 @@ func (r *Resolver) Session(ctx context.Context, n topology.NodeState, sub topolo
 	return s, postgres.Wrap(n.Name, err)
 }
 
-// ApplyUntil uses such a session to apply what the provider committed before the LSN until, resolving duplicates as link
-// healing does. The subscription stays disabled, and the caller must arrange for the rows to be compared.
+// ApplyUntil uses such a session to apply what the provider committed before the LSN until, resolving duplicates by
+// the policy. The subscription stays disabled, and the caller must arrange for the rows to be compared.
 //
 // It reads from the LSN from. If that is before the progress, it also applies the transaction at the progress, unless
 // that has committed.
 func (r *Resolver) ApplyUntil(ctx context.Context, s *apply.Session, sub topology.Subscription,
-	from, until topology.LSN,
+	from, until topology.LSN, policy conflict.Resolution,
 ) error {
 	node := s.Target.Node
 	provider, err := r.nodes.Observed(sub.Provider)
@@ -49,7 +49,7 @@ func (r *Resolver) ApplyUntil(ctx context.Context, s *apply.Session, sub topolog
 	if err != nil {
 		return err
 	}
-	duplicates, err := duplicate.Begin(ctx, peers, duplicate.Rules{Policy: conflict.LastUpdateWins})
+	duplicates, err := duplicate.Begin(ctx, peers, duplicate.Rules{Policy: policy})
 	if err != nil {
 		return postgres.Wrap(node, err)
 	}

@@ -56,7 +56,7 @@ func (r *Run) applyRelease(ctx context.Context, p planner.Plan, s planner.Step) 
 }
 
 // redoAborted applies the transaction at the laggard's progress again if a replay was killed during its commit. An
-// abort moves the progress too, so the subscription would skip it.
+// abort moves the progress too, so the subscription would skip it. Conflicts are handled as on any link.
 func (r *Run) redoAborted(ctx context.Context, laggard topology.NodeState, origin string) error {
 	gap, marked := laggard.GapOf(origin)
 	sub, stopped := stoppedByFence(laggard, origin)
@@ -69,7 +69,7 @@ func (r *Run) redoAborted(ctx context.Context, laggard topology.NodeState, origi
 		if proven, err := s.Proven(ctx); err != nil || proven {
 			return err
 		}
-		return r.Links.ApplyUntil(ctx, s, sub, gap.From, s.Progress())
+		return r.Links.ApplyUntil(ctx, s, sub, gap.From, s.Progress(), r.Conflicts)
 	})
 }
 

@@ -100,7 +100,8 @@ func (d *deposed) newRun() *Run {
 	r := New(d.engine, gaps, waiter, nil)
 	r.Links = linkheal.NewResolver(d.Engine, r.Nodes)
 	r.Terms = &Terms{OneWriter: d.oneWriter, Primary: func() string { return "n2" }}
-	r.Unsent, r.Terms.ByColumn = r.Links, len(d.Config.ByColumn) > 0
+	r.DeliversUnsent = true
+	r.Terms.ByColumn = len(d.Config.ByColumn) > 0
 	r.Terms.ReadOnly = func(_ context.Context, node string) error {
 		d.closed = append(d.closed, node)
 		return nil

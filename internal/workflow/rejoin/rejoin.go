@@ -41,9 +41,9 @@ type Run struct {
 	*step.Nodes
 	// Links reads the node's WAL, and applies it in place of a disabled subscription.
 	Links *linkheal.Resolver
-	// Unsent, if set, applies the node's unsent transactions instead of leaving them to PostgreSQL's apply workers.
-	Unsent *linkheal.Resolver
-	// Convert, if set, returns the options with which Unsent adapts them to the conversions that the node has missed.
+	// DeliversUnsent is set if Links applies the node's unsent transactions, instead of PostgreSQL's apply workers.
+	DeliversUnsent bool
+	// Convert, if set, returns the options with which Links adapts them to the conversions that the node has missed.
 	Convert func(ctx context.Context, node string, catchUp func()) (linkheal.Options, error)
 	// Terms, if set, prevents the unsent transactions of a deposed primary from overriding what clients have written since.
 	Terms *Terms
@@ -56,7 +56,7 @@ type Run struct {
 	locks step.Locks
 	// everyRow is true once this run has recorded on the servers that all rows must be compared with the node.
 	everyRow atomic.Bool
-	// delivering serializes the readers' use of Unsent, which allows one attempt at a time, and their work on a tail.
+	// delivering serializes the readers' use of Links, which allows one attempt at a time, and their work on a tail.
 	delivering sync.Mutex
 	// tailPassed is set, under delivering, once the tail is dealt with for the first reader.
 	tailPassed bool
@@ -191,7 +191,7 @@ func stoppedByFence(reader topology.NodeState, node string) (topology.Subscripti
 }
 
 func (r *Run) unfence(ctx context.Context, p planner.Plan, reader topology.NodeState, fence topology.Fence) (executor.Result, error) {
-	if sub, stopped := stoppedByFence(reader, p.Node); stopped && r.Unsent != nil {
+	if sub, stopped := stoppedByFence(reader, p.Node); stopped && r.DeliversUnsent {
 		return r.deliverUnsent(ctx, p, reader.Name, sub, fence)
 	}
 	if err := r.engine.Unfence(ctx, reader.Name, fence); err != nil {

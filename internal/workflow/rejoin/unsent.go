@@ -31,10 +31,10 @@ func (r *Run) deliverUnsent(ctx context.Context, p planner.Plan, reader string, 
 		return executor.Result{}, err
 	}
 	link := []linkheal.Stopped{{Pair: engine.Pair{From: p.Node, To: reader}, Subscription: sub.Name}}
-	res, err := r.Unsent.Resolve(limited, link, o)
+	res, err := r.Links.Resolve(limited, link, o)
 	if mayBeMigration(err) {
 		if again, failed := r.unsentOptions(limited, p); failed == nil && again.Migrated {
-			res, err = r.Unsent.Resolve(limited, link, again)
+			res, err = r.Links.Resolve(limited, link, again)
 		}
 	}
 	out := executor.Result{Evidence: "mark removed; " + res.Evidence, Conflicts: res.Conflicts}
