@@ -192,16 +192,23 @@ func TestNothingMissingBehindTheFences(t *testing.T) {
 	})
 }
 
+// recoveredAndBack returns a mesh whose lost node is up again after its recovery.
+func recoveredAndBack(t *testing.T) *bench {
+	t.Helper()
+	b := newBench(t, newMesh(30, 10, 20), &bus{}, "n1")
+	if o := b.recover(t, t.Context()); o.State != executor.Verified {
+		t.Fatal(o.Err)
+	}
+	b.mesh.backUp = true
+	return b
+}
+
 // A run that was planned when another had done half of the rejoin does not have that
 // half in its plan. Both still publish the same event.
 func TestOverlappingRejoinsAreOneEvent(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, newMesh(30, 10, 20), &bus{}, "n1")
-		if o := b.recover(t, t.Context()); o.State != executor.Verified {
-			t.Fatal(o.Err)
-		}
-		b.mesh.backUp = true
+		b := recoveredAndBack(t)
 		whole, _ := b.mesh.plan(planner.Rejoin)
 		b.mesh.servers["n2"].fence, b.mesh.servers["n2"].enabled = false, true
 		half, _ := b.mesh.plan(planner.Rejoin)
@@ -225,11 +232,7 @@ func TestOverlappingRejoinsAreOneEvent(t *testing.T) {
 func TestRejoinThatAnotherHasDone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, newMesh(30, 10, 20), &bus{}, "n1")
-		if o := b.recover(t, t.Context()); o.State != executor.Verified {
-			t.Fatal(o.Err)
-		}
-		b.mesh.backUp = true
+		b := recoveredAndBack(t)
 		first, _ := b.mesh.plan(planner.Rejoin)
 		second := first
 		second.ID, second.Incarnation = "another", "later"
@@ -245,11 +248,7 @@ func TestRejoinThatAnotherHasDone(t *testing.T) {
 func TestRejoin(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t, newMesh(30, 10, 20), &bus{}, "n1")
-		if o := b.recover(t, t.Context()); o.State != executor.Verified {
-			t.Fatal(o.Err)
-		}
-		b.mesh.backUp = true
+		b := recoveredAndBack(t)
 		plan, refusal := b.mesh.plan(planner.Rejoin)
 		if refusal != nil {
 			t.Fatal(refusal)

@@ -470,11 +470,7 @@ func TestReaderLostDuringARejoin(t *testing.T) {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				b := newBench(t, newMesh(30, 10, 20), &bus{}, "n1")
-				if o := b.recover(t, t.Context()); o.State != executor.Verified {
-					t.Fatal(o.Err)
-				}
-				b.mesh.backUp = true
+				b := recoveredAndBack(t)
 				plan, _ := b.mesh.plan(planner.Rejoin)
 				b.mesh.trouble = func(_ context.Context, s planner.Step) error {
 					if s.Kind != kind || s.Node == "n2" {

@@ -106,8 +106,9 @@ func (p *page) table(head []string, rows [][]cell) {
 // joinLines puts each cell on one line, or the cells after it would leave their columns. The last keeps its lines,
 // because it may be commands to copy.
 func joinLines(row []cell) {
+	oneLine := strings.NewReplacer("\n\t", " ", "\n", " ")
 	for i := range len(row) - 1 {
-		row[i].text = strings.NewReplacer("\n\t", " ", "\n", " ").Replace(row[i].text)
+		row[i].text = oneLine.Replace(row[i].text)
 	}
 }
 
