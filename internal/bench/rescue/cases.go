@@ -20,6 +20,8 @@ type workload struct {
 
 const plainTable = `create table t (id int primary key, v int not null, note text)`
 
+const bareCommit = `found := pg_replication_origin_xact_setup('0/1', '2020-01-01') is null; commit;`
+
 // workloads returns the gaps that are measured.
 func workloads() []workload {
 	return []workload{
@@ -29,8 +31,7 @@ func workloads() []workload {
 				return loop(n, `insert into t values (i, i, 'row ' || i); commit;`)
 			},
 			bare: func(n int) string {
-				return loop(n, `insert into public.t values (i, i, 'row 50000');
-					found := pg_replication_origin_xact_setup('0/1', '2020-01-01') is null; commit;`)
+				return loop(n, `insert into public.t values (i, i, 'row 50000');`+bareCommit)
 			},
 		},
 		{
@@ -40,6 +41,9 @@ func workloads() []workload {
 			gap: func(n int) string {
 				return loop(n, `update t set v = v - 1 where id = 1 + i % 2500;
 					update t set v = v + 1 where id = 5000 - i % 2500; commit;`)
+			},
+			bare: func(n int) string {
+				return loop(n, `update public.t set v = i where id in (1 + i % 2500, 5000 - i % 2500);`+bareCommit)
 			},
 		},
 		{

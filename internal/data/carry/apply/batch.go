@@ -30,9 +30,10 @@ type batch struct {
 	entries []entry
 	raw     []byte
 	commits []commit
+	program program
 	// The elements of the arrays that the generated DO block reads: for each step its code, the index of its values, the number
 	// of its changes, and the LSN and time of the transaction.
-	codes, starts, counts, lsns, ats []byte
+	codes, starts, counts, lsns, ats elements
 	steps                            int
 	// columns holds the values of single-row steps, one array for each column position, and single is their total size. values
 	// holds all other values, concatenated.
@@ -63,15 +64,28 @@ func (e *elements) put(step int, value []byte) {
 	e.count++
 }
 
+func (e *elements) putInt(step int, n int64) {
+	var text [20]byte
+	e.put(step, strconv.AppendInt(text[:0], n, 10))
+}
+
+func (e *elements) reset() { *e = elements{text: e.text[:0]} }
+
+// array may end before the last step, because unnest adds NULLs to the shorter arrays.
+func (e *elements) array() []byte { return array(bytes.TrimSuffix(e.text, []byte(","))) }
+
 func newBatch() *batch { return &batch{tx: runs{seed: maphash.MakeSeed()}} }
 
 func (b *batch) reset() {
 	b.entries, b.raw, b.commits = b.entries[:0], b.raw[:0], b.commits[:0]
-	b.codes, b.starts, b.counts, b.lsns, b.ats = b.codes[:0], b.starts[:0], b.counts[:0], b.lsns[:0], b.ats[:0]
+	b.program = program{}
+	for _, e := range []*elements{&b.codes, &b.starts, &b.counts, &b.lsns, &b.ats} {
+		e.reset()
+	}
 	b.values, b.count, b.steps = b.values[:0], 0, 0
 	b.copying, b.copied, b.copies = false, b.copied[:0], b.copies[:0]
 	for i := range b.columns {
-		b.columns[i] = elements{text: b.columns[i].text[:0]}
+		b.columns[i].reset()
 	}
 	b.single = 0
 	b.tx.reset()
@@ -103,54 +117,39 @@ func (b *batch) add(c *Change, s *shape) {
 func (b *batch) message(e entry) []byte { return b.raw[e.from:e.to] }
 
 // end completes a transaction. Either all transactions of a batch use COPY, or none does.
-func (b *batch) end(p *program, c commit) {
+func (b *batch) end(c commit) {
+	b.close(c, true)
 	c.end = len(b.entries)
-	b.copying = b.tx.copies()
-	if b.copying {
-		b.copyRuns()
-		c.copied = len(b.copied)
-		b.commits = append(b.commits, c)
-		return
-	}
+	c.copied = len(b.copied)
 	b.commits = append(b.commits, c)
-	if len(b.tx.runs) == 1 && b.tx.runs[0].count == 1 {
-		b.step(p, &b.tx.runs[0], solo, &c)
-		b.tx.reset()
-		return
-	}
-	b.close(p, c.at)
-	b.write(0, 1, 0, c.at, &c.lsn)
 }
 
-// endPart completes one of the pieces in which a large transaction is sent; at is the transaction's time.
-func (b *batch) endPart(p *program, at int64) {
+// endPart completes one of the pieces in which a large transaction is sent.
+func (b *batch) endPart(c commit) { b.close(c, false) }
+
+// close turns the transaction's runs (groups of similar changes) into COPYs, or into steps of the generated DO block.
+func (b *batch) close(c commit, commits bool) {
 	b.copying = b.tx.copies()
 	if b.copying {
 		b.copyRuns()
 		return
 	}
-	b.close(p, at)
-}
-
-// close turns the transaction's runs (groups of similar changes) into steps of the generated DO block.
-func (b *batch) close(p *program, at int64) {
 	for i := range b.tx.runs {
-		f := many
-		if b.tx.runs[i].count == 1 {
-			f = single
-		}
-		b.step(p, &b.tx.runs[i], f, &commit{at: at})
+		b.step(&b.tx.runs[i], c, commits && i == len(b.tx.runs)-1)
 	}
 	b.tx.reset()
 }
 
-func (b *batch) step(p *program, r *run, f form, c *commit) {
-	lsn := &c.lsn
-	if f != solo {
-		lsn = nil
+func (b *batch) step(r *run, c commit, commits bool) {
+	a := arm{shape: r.shape, many: r.count > 1, commits: commits}
+	b.steps++
+	b.codes.putInt(b.steps, int64(b.program.code(a)))
+	b.ats.putInt(b.steps, c.at)
+	if commits {
+		var text [17]byte
+		b.lsns.put(b.steps, appendLSN(text[:0], c.lsn))
 	}
-	b.write(p.code(r.shape, f), b.count+1, r.count, c.at, lsn)
-	if f != many && r.shape.inline {
+	if a.inline() {
 		for len(b.columns) < len(r.ends) {
 			b.columns = append(b.columns, elements{})
 		}
@@ -162,28 +161,13 @@ func (b *batch) step(p *program, r *run, f form, c *commit) {
 		b.single += len(r.values)
 		return
 	}
+	b.starts.putInt(b.steps, int64(b.count+1))
+	b.counts.putInt(b.steps, int64(r.count))
 	if b.count > 0 {
 		b.values = append(b.values, ',')
 	}
 	b.values = append(b.values, r.values...)
 	b.count += r.count * len(r.shape.params)
-}
-
-func (b *batch) write(code, start, count int, at int64, lsn *topology.LSN) {
-	b.steps++
-	if b.steps > 1 {
-		b.codes, b.starts, b.counts = append(b.codes, ','), append(b.starts, ','), append(b.counts, ',')
-		b.lsns, b.ats = append(b.lsns, ','), append(b.ats, ',')
-	}
-	b.codes = strconv.AppendInt(b.codes, int64(code), 10)
-	b.starts = strconv.AppendInt(b.starts, int64(start), 10)
-	b.counts = strconv.AppendInt(b.counts, int64(count), 10)
-	b.ats = strconv.AppendInt(b.ats, at, 10)
-	if lsn == nil {
-		b.lsns = append(b.lsns, "NULL"...)
-		return
-	}
-	b.lsns = appendLSN(b.lsns, *lsn)
 }
 
 func appendLSN(b []byte, lsn topology.LSN) []byte {
@@ -192,18 +176,12 @@ func appendLSN(b []byte, lsn topology.LSN) []byte {
 	return strconv.AppendUint(b, uint64(lsn)&0xffffffff, 16)
 }
 
-// params returns the parameters of loadSQL, for a DO block with the given number of column arrays.
-func (b *batch) params(columns int) [][]byte {
-	out := make([][]byte, 0, 6+columns)
-	for _, elements := range [][]byte{b.codes, b.starts, b.counts, b.lsns, b.ats, b.values} {
-		out = append(out, array(elements))
-	}
-	for i := range columns {
-		var text []byte
-		if i < len(b.columns) {
-			text = bytes.TrimSuffix(b.columns[i].text, []byte(","))
-		}
-		out = append(out, array(text))
+// params returns the parameters of the program's loadSQL.
+func (b *batch) params() [][]byte {
+	out := make([][]byte, 0, 6+len(b.columns))
+	out = append(out, b.codes.array(), b.starts.array(), b.counts.array(), b.lsns.array(), b.ats.array(), array(b.values))
+	for i := range b.program.columns() {
+		out = append(out, b.columns[i].array())
 	}
 	return out
 }

@@ -30,7 +30,7 @@ const (
 type Calls struct {
 	*applier
 
-	program *program
+	shapes shapes
 	// noPrograms is set when the target allows no DO block, or a Referee has to see every change.
 	noPrograms bool
 
@@ -59,7 +59,7 @@ type Calls struct {
 func New(s *Session, report *Report, known *Clashes) *Calls {
 	a := newApplier(s, report, known)
 	return &Calls{
-		applier: a, program: newProgram(), peers: map[string]topology.LSN{},
+		applier: a, peers: map[string]topology.LSN{},
 		cur: newBatch(), spare: newBatch(), penalty: 1, part: a.partBytes, noPrograms: known.Referee != nil,
 	}
 }
@@ -166,7 +166,7 @@ func (c *Calls) finished(ctx context.Context) error {
 			return err
 		}
 	}
-	c.cur.end(c.program, c.tx)
+	c.cur.end(c.tx)
 	if c.cur.size() >= c.callBytes || len(c.cur.entries) >= c.bulkFrom && time.Since(c.since) >= callWait && !c.busy() {
 		return c.submit(ctx)
 	}
@@ -237,8 +237,8 @@ func (c *Calls) shape(ch *Change) *shape {
 		return s
 	}
 	var s *shape
-	if ch.Table.Tab.Bulk.Possible && ch.canRun() && len(c.program.shapes) < maxShapes {
-		s = c.program.add(ch)
+	if ch.Table.Tab.Bulk.Possible && ch.canRun() && len(c.shapes.all) < maxShapes {
+		s = c.shapes.add(ch)
 	}
 	ch.Table.shapes[string(c.applier.shape)] = s
 	return s

@@ -47,7 +47,7 @@ func (c *Calls) submitPart(ctx context.Context) error {
 	}
 	c.startRows()
 	b := c.takeBatch()
-	b.endPart(c.program, c.tx.at)
+	b.endPart(c.tx)
 	c.part = min(2*c.part, maxPartBytes)
 	return c.launch(ctx, &call{b: b, part: true})
 }
@@ -68,8 +68,8 @@ func (c *Calls) launch(ctx context.Context, f *call) error {
 		go func() { f.done <- c.runCopies(ctx, f, begin) }()
 		return nil
 	}
-	program := c.program.render()
-	load := db.Statement{SQL: c.program.loadSQL(), Params: f.b.params(c.program.columns)}
+	program := f.b.program.render()
+	load := db.Statement{SQL: f.b.program.loadSQL(), Params: f.b.params()}
 	go func() { f.done <- c.run(ctx, load, program, f.part, begin) }()
 	return nil
 }
@@ -205,11 +205,11 @@ func (c *Calls) committed(ctx context.Context, b *batch) (int, error) {
 
 // tallyAll counts the first changes and transactions of a batch as applied by a generated DO block.
 func (c *Calls) tallyAll(b *batch, entries, commits int) {
-	counts := make([]int64, len(c.program.shapes)+1)
+	counts := make([]int64, len(c.shapes.all)+1)
 	for _, e := range b.entries[:entries] {
 		counts[e.shape.id]++
 	}
-	for _, s := range c.program.shapes {
+	for _, s := range c.shapes.all {
 		n := counts[s.id]
 		if n == 0 {
 			continue

@@ -2,12 +2,12 @@ package apply
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"healer/internal/data/server/wal"
 	"healer/internal/sql/db"
-	"healer/internal/sql/schema"
 )
 
 // A program is a generated DO block that applies many transactions in one call. The server spends more time on a statement's
@@ -17,7 +17,7 @@ import (
 //
 // PL/pgSQL prepares each expression again in every transaction, which for a one-row transaction costs as much as the
 // row. So the block has as few expressions as possible: the loop's query, which is prepared once per call, assigns the
-// variables and casts the values.
+// variables and casts the values. And each batch gets its own block, with only the branches that it uses.
 //
 // The query reads the arrays with unnest, because each subscript would scan the array from its beginning.
 //
@@ -27,169 +27,38 @@ import (
 // A program applies only changes that need no decision: new rows, and changes to rows that are older than they.
 // Anything else raises an error that aborts the transaction. The transaction is then applied again row by row, which
 // decides and counts conflicts.
-
-const (
-	// maxShapes limits the shapes (combinations of a kind of change and its written columns) of a program; changes of further
-	// shapes are applied row by row.
-	maxShapes = 48
-	// maxVariables limits the total number of variables that the loop assigns, and maxColumns the number for one shape. Shapes
-	// beyond these limits read their values from the array.
-	maxVariables = 48
-	maxColumns   = 16
-)
-
-// form says how a run of similar changes relates to its transaction.
-type form int
-
-const (
-	// solo is a transaction's only change, single is one change among others, and many is a run of several changes.
-	solo form = iota
-	single
-	many
-	forms
-)
-
-// shape is one kind of change with one set of written columns, as a program applies it.
-type shape struct {
-	id     int
-	kind   wal.MsgKind
-	b      *Table
-	change *Change // a sample that determines the statement; it has no values
-	params []Param
-	types  []string
-	// inline is set if the shape has its own variables.
-	inline bool
-	// copies is set if rows of this shape can be written by COPY.
-	copies bool
-	// codes has the operation code of the shape's arm for each form; 0 if there is none yet.
-	codes [forms]int
+type program struct {
+	// arms are indexed by their operation code.
+	arms []arm
 }
 
-// arm is the branch of the program that handles one operation code.
+// arm is the branch of a program that applies one run of changes.
 type arm struct {
 	shape *shape
-	form  form
+	// many is set if the run has several changes, and commits if it is the last of its transaction.
+	many, commits bool
 }
 
-// program is the DO block. It gains arms as new shapes appear in the gap.
-type program struct {
-	shapes []*shape
-	// arms are indexed by their code; the first ends a transaction.
-	arms      []arm
-	variables int
-	// columns is the number of arrays needed for the values of single changes.
-	columns int
-	// text caches the rendered block. Adding an arm clears it.
-	text string
+// inline reports whether the arm has its values in variables.
+func (a arm) inline() bool { return !a.many && a.shape.inline }
+
+// code returns the operation code of an arm, which it adds if necessary.
+func (p *program) code(a arm) int {
+	if i := slices.Index(p.arms, a); i >= 0 {
+		return i
+	}
+	p.arms = append(p.arms, a)
+	return len(p.arms) - 1
 }
 
-func newProgram() *program { return &program{arms: []arm{{}}} }
-
-// code returns the operation code for a run of similar changes.
-func (p *program) code(s *shape, f form) int {
-	if s.codes[f] == 0 {
-		s.codes[f] = len(p.arms)
-		p.arms = append(p.arms, arm{shape: s, form: f})
-		p.text = ""
-	}
-	return s.codes[f]
-}
-
-// canRun reports whether a change is simple enough for a program. The answer is the same
-// for all changes of a shape.
-func (c *Change) canRun() bool {
-	if c.Raw == nil || c.Moved || c.Table.Whole || len(c.Table.Key) == 0 || schema.Temporal(c.Table.Key) {
-		return false
-	}
-	switch c.Kind {
-	case wal.MsgInsert, wal.MsgDelete:
-		return true
-	case wal.MsgUpdate:
-	default:
-		return false
-	}
-	set := false
-	for i, col := range c.Table.Columns {
-		if c.writes(i) && !c.Table.IsKey(i) {
-			if col.GeneratedAlways || c.adds(i) {
-				return false
-			}
-			set = true
+// columns is the number of arrays with the values for variables.
+func (p *program) columns() (n int) {
+	for _, a := range p.arms {
+		if a.inline() {
+			n = max(n, len(a.shape.types))
 		}
 	}
-	return set
-}
-
-// add teaches the program to apply changes of the same kind, table and written columns as c, and returns that new shape.
-func (p *program) add(c *Change) *shape {
-	like := &Change{Kind: c.Kind, Table: c.Table, New: make(wal.Tuple, len(c.New))}
-	for i, d := range c.New {
-		like.New[i].Kind = d.Kind
-	}
-	s := &shape{id: len(p.shapes) + 1, kind: c.Kind, b: c.Table, change: like}
-	like.programSQL("", func(old bool, i int, typ string) string {
-		s.params, s.types = append(s.params, Param{Old: old, At: i}), append(s.types, typ)
-		return ""
-	})
-	if n := len(s.params); n <= maxColumns && p.variables+n <= maxVariables {
-		s.inline = true
-		p.variables += n
-		p.columns = max(p.columns, n)
-	}
-	s.copies = s.kind == wal.MsgInsert && c.Table.Tab.Bulk.Copy && len(s.params) > 0
-	p.shapes = append(p.shapes, s)
-	return s
-}
-
-// olderSQL is the condition under which a program overwrites the row t. It implies Rule.later, and leaves to that the
-// rare cases that depend on the row's writer, because reading its replication origin costs several times as much.
-const olderSQL = "(" + db.StoredAt + " < healer_at) IS NOT FALSE"
-
-// programSQL renders the statement for a change. value renders each value, and is always called in the same order. from is an
-// additional FROM item, or empty.
-func (c *Change) programSQL(from string, value func(old bool, i int, typ string) string) string {
-	var names, values, sets []string
-	overriding := ""
-	for i, col := range c.Table.Columns {
-		if c.Kind == wal.MsgDelete || !c.writes(i) || (c.Kind == wal.MsgUpdate && c.Table.IsKey(i)) {
-			continue
-		}
-		v := value(false, i, col.Type)
-		names, values = append(names, schema.QuoteIdent(col.Name)), append(values, v)
-		sets = append(sets, schema.QuoteIdent(col.Name)+" = "+v)
-		if col.GeneratedAlways {
-			overriding = " OVERRIDING SYSTEM VALUE"
-		}
-	}
-	if c.Kind == wal.MsgInsert {
-		sql := "INSERT INTO " + c.Table.Tab.SQL() + " (" + strings.Join(names, ", ") + ")" + overriding
-		if from == "" {
-			return sql + " VALUES (" + strings.Join(values, ", ") + ")"
-		}
-		return sql + " SELECT " + strings.Join(values, ", ") + " FROM " + from
-	}
-	where := make([]string, 0, len(c.Table.Key)+1)
-	for i, k := range c.Table.Key {
-		where = append(where, "t."+schema.QuoteIdent(k.Name)+" "+k.EqualityOperator+" "+value(c.Kind == wal.MsgDelete, c.Table.KeyAt[i], k.Type))
-	}
-	where = append(where, olderSQL)
-	if c.Kind == wal.MsgDelete {
-		if from != "" {
-			from = " USING " + from
-		}
-		return "DELETE FROM " + c.Table.Tab.Only() + " AS t" + from + " WHERE " + strings.Join(where, " AND ")
-	}
-	if from != "" {
-		from = " FROM " + from
-	}
-	return "UPDATE " + c.Table.Tab.Only() + " AS t SET " + strings.Join(sets, ", ") + from + " WHERE " + strings.Join(where, " AND ")
-}
-
-// variable returns the name of the loop variable for a value; plain reports whether the variable has the value's own type.
-// Other variables are text and are cast where they are used: a domain type may reject NULL, which a variable holds while the
-// loop handles other shapes.
-func (s *shape) variable(i int) (name string, plain bool) {
-	return "healer_" + strconv.Itoa(s.id) + "_" + strconv.Itoa(i), !strings.Contains(s.types[i], ".")
+	return n
 }
 
 // seriesSQL is a FROM item with the index of the first value of each change in a run, given the values per change.
@@ -206,7 +75,7 @@ func (a arm) sql() string {
 	element := func(at string) string {
 		return "(healer_v[" + at + " + " + strconv.Itoa(i) + "])::" + s.types[i]
 	}
-	if a.form == many {
+	if a.many {
 		from := fmt.Sprintf(seriesSQL, len(s.params))
 		return s.change.programSQL(from, func(bool, int, string) string { i++; return element("healer_k.i") })
 	}
@@ -231,18 +100,15 @@ const (
 
 // body renders what the program does for an operation code.
 func (a arm) body() string {
-	if a.shape == nil {
-		return endSQL
-	}
 	sql := a.sql() + "; "
 	switch {
 	case a.shape.kind == wal.MsgInsert:
-	case a.form == many:
+	case a.many:
 		sql += "GET DIAGNOSTICS healer_n = ROW_COUNT; IF healer_n <> healer_c" + rowChanged
 	default:
 		sql += "IF NOT FOUND" + rowChanged
 	}
-	if a.form == solo {
+	if a.commits {
 		sql += endSQL
 	}
 	return sql
@@ -262,27 +128,21 @@ func branch(b *strings.Builder, arms []arm, first int) {
 	b.WriteString("END IF; ")
 }
 
-// render returns the block, whose arrays are in settings of the session.
-func (p *program) render() string {
-	if p.text != "" {
-		return p.text
-	}
-	declare, into, query := &strings.Builder{}, &strings.Builder{}, &strings.Builder{}
-	columns := ""
-	for i := range p.columns {
-		n := strconv.Itoa(i)
-		columns += ", pg_catalog.unnest(pg_catalog.current_setting('healer.c" + n + "')::text[]) AS c" + n
-	}
-	for _, s := range p.shapes {
-		codes := make([]string, 0, forms)
-		for _, f := range []form{solo, single} {
-			if s.codes[f] > 0 {
-				codes = append(codes, strconv.Itoa(s.codes[f]))
-			}
-		}
-		if !s.inline || len(codes) == 0 {
+// variables renders the declarations, the names and the values of the shapes' variables.
+func (p *program) variables() (declared, names, values string) {
+	var used []*shape
+	codes := map[*shape][]string{}
+	for code, a := range p.arms {
+		if !a.inline() {
 			continue
 		}
+		if codes[a.shape] == nil {
+			used = append(used, a.shape)
+		}
+		codes[a.shape] = append(codes[a.shape], strconv.Itoa(code))
+	}
+	var declare, into, query strings.Builder
+	for _, s := range used {
 		for i, typ := range s.types {
 			name, plain := s.variable(i)
 			if !plain {
@@ -290,32 +150,44 @@ func (p *program) render() string {
 			}
 			declare.WriteString(name + " " + typ + "; ")
 			into.WriteString(", " + name)
-			query.WriteString(", CASE WHEN u.o IN (" + strings.Join(codes, ", ") + ") THEN (u.c" + strconv.Itoa(i) + ")::" + typ + " END")
+			fmt.Fprintf(&query, ", CASE WHEN u.ops IN (%s) THEN (u.c%d)::%s END", strings.Join(codes[s], ", "), i, typ)
 		}
 	}
-	b := &strings.Builder{}
-	b.WriteString(`DECLARE healer_v text[] := pg_catalog.current_setting('healer.values');
-healer_o int; healer_p int; healer_c int; healer_lsn pg_lsn; healer_at timestamptz; healer_n bigint; healer_ok boolean; `)
-	b.WriteString(declare.String())
-	b.WriteString("\nBEGIN FOR healer_o, healer_p, healer_c, healer_lsn, healer_at" + into.String() + " IN\n" +
-		"SELECT u.o, u.p, u.c, u.l, '2000-01-01 00:00:00+00'::timestamptz + u.a * '1 microsecond'::interval" + query.String())
-	b.WriteString(`
-FROM (SELECT pg_catalog.unnest(pg_catalog.current_setting('healer.ops')::int[]) AS o,
- pg_catalog.unnest(pg_catalog.current_setting('healer.starts')::int[]) AS p,
- pg_catalog.unnest(pg_catalog.current_setting('healer.counts')::int[]) AS c,
- pg_catalog.unnest(pg_catalog.current_setting('healer.lsns')::pg_lsn[]) AS l,
- pg_catalog.unnest(pg_catalog.current_setting('healer.ats')::bigint[]) AS a` + columns + `) AS u
-LOOP `)
-	branch(b, p.arms, 0)
-	b.WriteString("END LOOP; END")
-	p.text = "DO " + db.QuoteLiteral(b.String())
-	return p.text
+	return declare.String(), into.String(), query.String()
+}
+
+// unnestSQL reads an array from its setting. Without the subquery, the planner would parse it too, to count its elements.
+func unnestSQL(name, typ string) string {
+	return fmt.Sprintf("pg_catalog.unnest((SELECT pg_catalog.current_setting('healer.%[1]s')::%[2]s[])) AS %[1]s", name, typ)
+}
+
+// blockSQL takes the three results of variables, the arrays, and the arms.
+const blockSQL = `DECLARE healer_v text[] := pg_catalog.current_setting('healer.values');
+healer_o int; healer_p int; healer_c int; healer_lsn pg_lsn; healer_at timestamptz; healer_n bigint; healer_ok boolean; %s
+BEGIN FOR healer_o, healer_p, healer_c, healer_lsn, healer_at%s IN
+SELECT u.ops, u.starts, u.counts, u.lsns, '2000-01-01 00:00:00+00'::timestamptz + u.ats * '1 microsecond'::interval%s
+FROM (SELECT %s) AS u
+LOOP %sEND LOOP; END`
+
+// render returns the block, whose arrays are in settings of the session.
+func (p *program) render() string {
+	arrays := []string{
+		unnestSQL("ops", "int"), unnestSQL("starts", "int"), unnestSQL("counts", "int"),
+		unnestSQL("lsns", "pg_lsn"), unnestSQL("ats", "bigint"),
+	}
+	for i := range p.columns() {
+		arrays = append(arrays, unnestSQL("c"+strconv.Itoa(i), "text"))
+	}
+	var arms strings.Builder
+	branch(&arms, p.arms, 0)
+	declared, names, values := p.variables()
+	return "DO " + db.QuoteLiteral(fmt.Sprintf(blockSQL, declared, names, values, strings.Join(arrays, ", "), arms.String()))
 }
 
 // loadSQL stores the program's arrays in session settings. IS NULL keeps set_config from sending them back.
 func (p *program) loadSQL() string {
 	names := []string{"ops", "starts", "counts", "lsns", "ats", "values"}
-	for i := range p.columns {
+	for i := range p.columns() {
 		names = append(names, "c"+strconv.Itoa(i))
 	}
 	for i, name := range names {

@@ -26,7 +26,7 @@ func (c *Calls) alter(ctx context.Context, run func() error) error {
 	if err := c.rowByRow(ctx); err != nil {
 		return c.noteError(err)
 	}
-	c.program = newProgram()
+	c.shapes = shapes{}
 	err := run()
 	c.indexes = schema.Indexes{}
 	c.s.ForgetTables()
