@@ -185,7 +185,7 @@ test-console: ## Run the console in headless Chromium (Debian: apt-get install c
 # also take their servers for distant ones.
 OLDER_MAJORS := 16 17
 FAR_MAJOR    := 17
-OLDER_TESTS  := ^(TestEveryChange|TestPreparedTransactionsOfTheGap|TestPartitionsThroughTheirRoot|TestLeastPrivilegedRoleHeals|TestEngine|TestMixedMajorsHealWhicheverIsLost)$$
+OLDER_TESTS  := ^(TestEveryChange|TestTablesThatTakeOnlyInserts|TestPreparedTransactionsOfTheGap|TestPartitionsThroughTheirRoot|TestLeastPrivilegedRoleHeals|TestEngine|TestMixedMajorsHealWhicheverIsLost)$$
 
 .PHONY: test-majors
 test-majors: postgres ## Run what depends on the version on PostgreSQL 16 and 17 too

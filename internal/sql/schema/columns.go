@@ -10,12 +10,7 @@ import (
 func columnsQuery() string {
 	return `
 SELECT c.relkind = 'p', a.attname, pg_catalog.format_type(a.atttypid, -1),
-       a.attgenerated <> '', a.attidentity = 'a',
-       CASE c.relreplident
-         WHEN 'f' THEN true WHEN 'n' THEN false
-         ELSE EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisvalid
-           AND CASE c.relreplident WHEN 'd' THEN i.indisprimary ELSE i.indisreplident END)
-       END,
+       a.attgenerated <> '', a.attidentity = 'a', c.identified,
        (SELECT n.nspname FROM pg_catalog.pg_namespace n WHERE n.oid = op.oprnamespace), op.oprname,
        (SELECT o.option FROM pg_catalog.unnest(a.attoptions) AS o(option) WHERE pg_catalog.starts_with(o.option, 'delta_apply_function=')),
        ` + AlteredAt("a") + `,
@@ -27,8 +22,9 @@ SELECT c.relkind = 'p', a.attname, pg_catalog.format_type(a.atttypid, -1),
          WHERE nn.conrelid = c.oid AND nn.contype = 'n' AND NOT nn.convalidated AND a.attnum = ANY (nn.conkey) OFFSET 0),
        (SELECT NOT co.collisdeterministic FROM pg_catalog.pg_collation co WHERE co.oid = a.attcollation),
        a.attnum > 0
-FROM pg_catalog.pg_class c
-JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+FROM (SELECT c.oid, c.relkind, c.reltype, ` + identitySQL + ` AS identified
+  FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+  WHERE n.nspname = w.schema AND c.relname = w.name AND c.relkind IN ('r', 'p') OFFSET 0) c
 JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum >= -1 AND NOT a.attisdropped
   AND (a.attnum > 0 OR NOT EXISTS (SELECT FROM pg_catalog.pg_attribute u
     WHERE u.attrelid = a.attrelid AND u.attnum > 0 AND NOT u.attisdropped OFFSET 0))
@@ -42,7 +38,6 @@ LEFT JOIN (pg_catalog.pg_opclass oc
     WHEN ty.typtype = 'e' THEN 'pg_catalog.anyenum'::regtype
     WHEN ty.oid = 'pg_catalog.varchar'::regtype THEN 'pg_catalog.text'::regtype
     ELSE ty.oid END
-WHERE n.nspname = w.schema AND c.relname = w.name AND c.relkind IN ('r', 'p')
 ORDER BY a.attnum`
 }
 

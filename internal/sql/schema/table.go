@@ -12,8 +12,8 @@ type Table struct {
 	Name topology.TableName
 	// Partitioned is set for a partitioned table, whose rows are in its partitions.
 	Partitioned bool
-	// HasReplicaIdentity is set when the table has a replica identity. Without one, PostgreSQL
-	// refuses to delete its rows if deletions are published.
+	// HasReplicaIdentity is set when the table has a replica identity that fits its publications. Without one,
+	// PostgreSQL refuses the updates and deletes that it would have to publish.
 	HasReplicaIdentity bool
 	Columns            []Column
 	// Keys are the unique indexes that can identify a row: first the primary key, then
