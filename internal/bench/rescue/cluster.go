@@ -27,6 +27,7 @@ import (
 // other subscription, so that nothing else runs while a replay is timed.
 type cluster struct {
 	lost, source, laggard *localpg.Server
+	tables                []topology.TableName
 	// floor and watermark are the gap's limits, until is the source's WAL position after
 	// it.
 	floor, watermark, until topology.LSN
@@ -47,6 +48,10 @@ const (
 
 func newCluster(ctx context.Context, w workload, scale float64) (_ *cluster, err error) {
 	c := &cluster{}
+	create, names := w.tables()
+	for _, name := range append(names, "begun") {
+		c.tables = append(c.tables, topology.TableName{Schema: "public", Name: name})
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.close())
@@ -69,7 +74,7 @@ func newCluster(ctx context.Context, w workload, scale float64) (_ *cluster, err
 		if err != nil {
 			return nil, err
 		}
-		if err := exec(ctx, *s.into, plainTable+`; create table begun (id int primary key)`); err != nil {
+		if err := exec(ctx, *s.into, create+`; create table begun (id int primary key)`); err != nil {
 			return nil, err
 		}
 	}
@@ -116,7 +121,8 @@ func (c *cluster) prepare(ctx context.Context, w workload, scale float64) error 
 		return err
 	}
 	// With the file of healer init, these triggers fire for an apply worker and for a replay alike.
-	triggers := journal.Script("postgres") + `; select healer_ddl.set_order_triggers('public.t', true)`
+	triggers := journal.Script("postgres") + `; select healer_ddl.set_order_triggers(oid, true)
+		from pg_class where relname ~ '^t[0-9]*$'`
 	if err := exec(ctx, c.laggard, triggers); err != nil {
 		return err
 	}
@@ -268,7 +274,6 @@ func (c *cluster) replay(ctx context.Context, clone, spill string) (report apply
 		return report, err
 	}
 	defer func() { err = errors.Join(err, books.Close(ctx)) }()
-	tables := []topology.TableName{{Schema: "public", Name: "t"}, {Schema: "public", Name: "begun"}}
 	before := ownCPU()
 	defer func() {
 		source := bench.CPU(int(repl.PID())) + bench.CPU(int(books.PID()))
@@ -276,8 +281,8 @@ func (c *cluster) replay(ctx context.Context, clone, spill string) (report apply
 	}()
 	report, touched, err := replay.Replay(ctx, session, stream, replay.Gap{
 		Origin: "lost", Source: "source", SourceOrigin: c.sourceOrigin, Floor: c.floor, Watermark: c.watermark,
-		Tables:  tables,
-		Books:   &replay.Books{Conn: books, Received: tables, Publications: []string{publication}},
+		Tables:  c.tables,
+		Books:   &replay.Books{Conn: books, Received: c.tables, Publications: []string{publication}},
 		Authors: map[string]string{c.sourceOrigin: "lost"},
 		Spill:   keyset.Spill{Dir: spill},
 	})

@@ -11,7 +11,7 @@ import (
 
 const (
 	// maxShapes limits the shapes (combinations of a kind of change and its written columns) of a pass; changes of further
-	// shapes are applied row by row.
+	// shapes are applied row by row. With many more, planning each call and finding the branch cost what a program saves.
 	maxShapes = 48
 	// maxVariables limits the total number of variables that the loop assigns, and maxColumns the number for one shape. Shapes
 	// beyond these limits read their values from the array.

@@ -128,6 +128,36 @@ func TestProgramsFallBackToRows(t *testing.T) {
 	}
 }
 
+// A program that fails is repeated row by row, so only the laggard's log shows a wrong one. The transactions end with
+// each kind of run, and the table wide has too many columns for variables.
+func TestProgramsNeedNoFallback(t *testing.T) {
+	t.Parallel()
+	columns := make([]string, 20)
+	for i := range columns {
+		columns[i] = fmt.Sprintf(`"%%s %d" int default %[1]d`, i)
+	}
+	wide := `create table wide (id int primary key, v int, ` + strings.Join(columns, ", ") + `)`
+	l := newLab(t, append(programSchema(), wide), programSeed)
+	l.Exec("n1", `do $$ begin for i in 1..200 loop
+		insert into wide select 10 * i + j, j from generate_series(0, i % 2) j;
+		if i % 3 = 0 then commit; end if;
+		update t set v = -i where id in (i, i + i % 2 * 200);
+		if i % 5 = 0 then commit; end if;
+		insert into "Ünique x" values (i, 'e' || i);
+		if i % 7 = 0 then commit; end if;
+		delete from t where id in (400 + i, 400 + i + i % 2 * 200);
+		commit; end loop; end $$`)
+	l.lose()
+	l.watch()
+	report, _, err := l.replay()
+	l.Must(err)
+	l.inOrder(report.Transactions)
+	l.same("t", "wide", `"Ünique x"`)
+	if log := l.Mesh.Node("n3").Logged(0); strings.Contains(log, "STATEMENT:  DO ") {
+		t.Errorf("a program has failed:\n%s", log)
+	}
+}
+
 // TestProgramsFindRowsByKey replays short runs on a table so small that the planner would rather scan it. One row has a
 // later timestamp of the origin itself, as after a step of its clock, which is no conflict.
 func TestProgramsFindRowsByKey(t *testing.T) {
