@@ -1,9 +1,9 @@
 package planner
 
 import (
-	"fmt"
 	"slices"
 
+	"healer/internal/rules/undelivered"
 	"healer/topology"
 )
 
@@ -99,22 +99,20 @@ func isBacklog(o topology.Owed) bool {
 
 func wasAway(o topology.Owed) bool { return isBacklog(o) && !o.Delayed() }
 
-// backlogHeld refuses to compare the rows of backlogs while a subscription between the nodes is disabled. A row inserted by a
-// repair now would make its apply worker fail later.
+// backlogHeld refuses to compare rows while a link between the nodes waits for an operator, and those of backlogs also
+// while Healer has taken one over.
 func backlogHeld(node string, with []topology.NodeState) *Refusal {
+	if why, remedy := undelivered.Among(with); why != "" {
+		return refuse(ComparisonWaits, node, remedy, "rows cannot be compared with %s, because %s", node, why).wait(true)
+	}
 	if !slices.ContainsFunc(with, func(n topology.NodeState) bool { return slices.ContainsFunc(n.OwedTo(node), isBacklog) }) {
 		return nil
 	}
 	for _, to := range with {
 		for _, from := range with {
-			switch sub, reads := to.From(from.Name); {
-			case !reads || sub.Enabled || sub.Halted:
-			case sub.TakenOver(): // nobody else may enable it
+			if sub, _ := to.From(from.Name); sub.TakenOver() && !sub.Enabled && !sub.Halted {
 				return refuse(ComparisonWaits, node, "healer status",
 					"cannot compare the rows written while %s was down or lagging until link %s -> %s has been repaired", node, from.Name, to.Name).wait(true)
-			default:
-				return refuse(ComparisonWaits, node, fmt.Sprintf("on %s: %s", to.Name, sub.Enable),
-					"cannot compare the rows written while %s was down or lagging, because subscription %s on %s is disabled", node, sub.Name, to.Name).wait(true)
 			}
 		}
 	}

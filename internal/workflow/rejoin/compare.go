@@ -15,6 +15,7 @@ import (
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/unique/unblock"
 	"healer/internal/mesh"
+	"healer/internal/rules/undelivered"
 	"healer/internal/workflow/step"
 	"healer/planner"
 	"healer/postgres"
@@ -107,6 +108,10 @@ func (r *Run) comparison(ctx context.Context, p planner.Plan, nodes []string) (c
 						"because %[1]s does not replicate from it until then", n.Name, f.Origin)
 			}
 		}
+	}
+	if why, remedy := undelivered.Among(c.group.Nodes); why != "" {
+		return c, codes.New(string(planner.ComparisonWaits)).Conflict().Remedy(remedy).
+			Errorf("rows cannot be compared, because %s", why)
 	}
 	tables, err := c.group.Tables(ctx)
 	if err != nil {

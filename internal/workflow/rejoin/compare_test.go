@@ -10,6 +10,7 @@ import (
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/workflow/workflowtest"
 	"healer/planner"
+	"healer/postgres"
 	"healer/topology"
 )
 
@@ -142,5 +143,36 @@ func TestMissedDeletionsAreCaughtUp(t *testing.T) {
 	l.Must(r.Close(ctx))
 	for _, n := range l.Mesh.Names() {
 		l.Have(ctx, t, n, "2n1")
+	}
+}
+
+// Rows that a comparison copied to n2 would stop its new subscription, which reads them from the old slot.
+func TestNothingIsCopiedAheadOfAKeptSlot(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	l := workflowtest.New(ctx, t)
+	l.Exec("n2", `alter subscription sub_n2_from_n3 disable`)
+	l.Exec("n2", `alter subscription sub_n2_from_n3 set (slot_name = none)`)
+	l.Exec("n2", `drop subscription sub_n2_from_n3`)
+	l.Exec("n3", `select pg_terminate_backend(active_pid, 10000) from pg_replication_slots where slot_name = 'sub_n2_from_n3'`)
+	l.Exec("n3", `insert into t values (1, 'n3')`)
+	l.Must(l.Engine.Owe(ctx, "n1", "n3", "n3"))
+
+	r := newRun(ctx, l)
+	defer r.Close(ctx)
+	p := planner.Plan{Cluster: "app", Kind: planner.Rejoin, Node: "n3", Survivors: []string{"n1", "n2"}}
+	if _, err := r.applyCompare(ctx, p, planner.Step{}); !postgres.Is(err, string(planner.ComparisonWaits)) {
+		t.Errorf("the comparison ends with %v, want it to wait", err)
+	}
+	if rows := l.Text("n2", `select count(*)::text from t`); rows != "0" {
+		t.Errorf("%s rows were copied", rows)
+	}
+
+	l.Exec("n3", `select pg_drop_replication_slot('sub_n2_from_n3')`)
+	_, err := r.applyCompare(ctx, p, planner.Step{})
+	l.Must(err)
+	if rows := l.Text("n2", `select count(*)::text from t`); rows != "1" {
+		t.Errorf("n2 has %s rows once the slot is gone, want 1", rows)
 	}
 }
