@@ -66,8 +66,10 @@ func All() []Mutant {
 					if len(pairs) > 0 { return nil }`,
 			},
 		}},
-		{Name: "no_compare", What: "the rows that the gap touched are not compared", edits: []edit{
+		{Name: "no_compare", What: "the rows that the gap touched are not compared, nor any when the node returns", edits: []edit{
 			{"internal/workflow/recovery/verify.go", `report, err := r.compare(ctx, p, touched)`, `report, err := compared{}, error(nil)`},
+			// Rows are judged at the end of a run, when this comparison would have repaired them.
+			{"internal/workflow/rejoin/compare.go", `r.compareAfterTerms(ctx, c)`, `rowsync.Outcome{}, true, nil`},
 		}},
 		{Name: "oldest_wins", What: "of two versions of a row the older one wins", Plot: "late", edits: []edit{
 			{"internal/data/compare/conflict/claim.go", `return a.beats(b)`, `return b.beats(a)`},
