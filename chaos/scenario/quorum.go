@@ -49,6 +49,8 @@ func (g *draw) starve() (confirmers []string, at time.Duration) {
 	at = g.soon()
 	for _, p := range peers[needed:] {
 		g.hit(at, 4*time.Second, fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Node: g.nodes[0], Peer: p})
+		// Otherwise the peer's agent would go on receiving and confirming the commits.
+		g.hit(at, 4*time.Second, fault.Fault{Kind: fault.LinkCut, Link: fault.SQL, Node: p, Peer: g.nodes[0]})
 	}
 	return peers[:needed], at + g.between(600*time.Millisecond, time.Second)
 }
