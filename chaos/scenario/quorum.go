@@ -48,11 +48,19 @@ func (g *draw) starve() (confirmers []string, at time.Duration) {
 	peers, needed := g.others(g.nodes[0]), len(g.nodes)/2
 	at = g.soon()
 	for _, p := range peers[needed:] {
-		g.hit(at, 4*time.Second, fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Node: g.nodes[0], Peer: p})
-		// Otherwise the peer's agent would go on receiving and confirming the commits.
-		g.hit(at, 4*time.Second, fault.Fault{Kind: fault.LinkCut, Link: fault.SQL, Node: p, Peer: g.nodes[0]})
+		for _, cut := range starving(g.nodes[0], p) {
+			g.hit(at, 4*time.Second, cut)
+		}
 	}
 	return peers[:needed], at + g.between(600*time.Millisecond, time.Second)
+}
+
+// starving returns the cuts that keep a writer's commits from a peer's server, and from its agent, which confirms them too.
+func starving(writer, peer string) []fault.Fault {
+	return []fault.Fault{
+		{Kind: fault.LinkCut, Link: fault.Replication, Node: writer, Peer: peer},
+		{Kind: fault.LinkCut, Link: fault.SQL, Node: peer, Peer: writer},
+	}
 }
 
 // withoutConfirmers takes every copy of the first node's last commits away for some seconds. It returns a time just after that.

@@ -46,10 +46,7 @@ func (g *draw) rebuildOfConfirmer() {
 	node, step := g.refuse()
 	primary := g.nodes[0]
 	for _, other := range g.others(primary, node)[len(g.nodes)/2-1:] {
-		for _, f := range []fault.Fault{
-			{Kind: fault.LinkCut, Link: fault.Replication, Node: primary, Peer: other},
-			{Kind: fault.LinkCut, Link: fault.SQL, Node: other, Peer: primary},
-		} {
+		for _, f := range starving(primary, other) {
 			g.add(Event{After: string(events.RecoveryFailed), For: 20 * time.Second, Fault: f})
 		}
 	}
