@@ -11,7 +11,7 @@ import (
 	"healer/topology"
 )
 
-// KeylessTable is a published table that has no usable replica identity: it is NOTHING, or DEFAULT without a primary key.
+// KeylessTable is a published table that has no usable replica identity: it is NOTHING, or its index is missing or deferrable.
 type KeylessTable struct {
 	Table    string `json:"table"`
 	Identity string `json:"identity"`
@@ -31,8 +31,8 @@ func unreceivedTables(f Facts, n topology.NodeState) []Finding {
 func replicaIdentities(f Facts, n topology.NodeState) (out []Finding) {
 	for _, k := range f.Servers[n.Name].Keyless {
 		out = append(out, codes.New("no_key").On(n.Name).
-			Remedyf("ALTER TABLE %s ADD PRIMARY KEY (...), or ALTER TABLE %s REPLICA IDENTITY FULL", k.Table, k.Table).
-			Reportf(Warning, "table %s is published without a key (replica identity %s): "+
+			Remedyf("ALTER TABLE %s ADD PRIMARY KEY (...) NOT DEFERRABLE, or ALTER TABLE %s REPLICA IDENTITY FULL", k.Table, k.Table).
+			Reportf(Warning, "table %s is published without a usable key (replica identity %s): "+
 				"PostgreSQL refuses its UPDATEs and DELETEs", k.Table, k.Identity))
 	}
 	return out

@@ -83,13 +83,13 @@ func (a *Auditor) scheduleFullCheck(table topology.TableName, why string) {
 	a.constraints.Unknown(table)
 }
 
-// keylessSQL selects the published tables whose rows can be updated although they have no primary key.
+// keylessSQL selects the published tables whose rows can be updated although they have no primary key, or a deferrable one.
 const keylessSQL = `
 	SELECT coalesce(jsonb_agg(DISTINCT jsonb_build_object('schema', n.nspname, 'name', c.relname)), '[]')
 	FROM pg_publication p, pg_get_publication_tables(p.pubname::text) t
 	JOIN pg_class c ON c.oid = t.relid JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE (c.relreplident = 'f' OR c.relkind = 'p') AND n.nspname <> 'healer_ddl'
-		AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)`
+		AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate)`
 
 // CompareKeyless has those tables compared in full after changes have overtaken others. No other comparison would
 // report their rows.

@@ -1,5 +1,7 @@
 package survey
 
+import "healer/internal/sql/schema"
+
 // ofMeshSQL is true if the publication p is one of $1, which the other nodes subscribe to. While none is known, any may be meant for
 // them. Healer's own publications repeat those of the mesh.
 const ofMeshSQL = `coalesce(p.pubname = ANY ($1::text[]), p.pubname NOT IN ('healer', 'healer_inserts'))`
@@ -13,14 +15,13 @@ SELECT json_build_object(
  'key_grants', ` + keyGrantsSQL + `,
  'keyless', (SELECT coalesce(json_agg(json_build_object('table', k.name, 'identity', k.ident) ORDER BY k.name), '[]') FROM (
   SELECT DISTINCT format('%I.%I', n.nspname, c.relname) AS name,
-   CASE c.relreplident WHEN 'n' THEN 'nothing' ELSE 'default' END AS ident
+   CASE c.relreplident WHEN 'n' THEN 'nothing' WHEN 'i' THEN 'index' ELSE 'default' END AS ident
   FROM pg_catalog.pg_publication p
   CROSS JOIN LATERAL pg_catalog.pg_get_publication_tables(p.pubname::text) t
   JOIN pg_catalog.pg_class c ON c.oid = t.relid
   JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
   WHERE ` + ofMeshSQL + ` AND (p.pubupdate OR p.pubdelete)
-   AND (c.relreplident = 'n' OR (c.relreplident = 'd' AND NOT EXISTS (
-    SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisprimary)))) k),
+   AND NOT EXISTS (` + schema.IdentityKeySQL + `)) k),
  'row_security', (SELECT coalesce(json_agg(format('%I.%I', n.nspname, c.relname) ORDER BY c.oid), '[]')
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
   WHERE c.relrowsecurity AND c.relforcerowsecurity AND pg_catalog.row_security_active(c.oid)

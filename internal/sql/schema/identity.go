@@ -1,13 +1,17 @@
 package schema
 
-// identitySQL is the condition that the table c has a replica identity which PostgreSQL accepts for updates and deletes
-// (CheckCmdReplicaIdentity in execReplication.c). key has its columns, or is NULL for FULL.
-const identitySQL = `EXISTS (SELECT FROM (
+// IdentityKeySQL selects the columns of the replica identity of the table c: NULL for FULL, and no row if it has none. Unlike
+// pg_get_replica_identity_index, it does not lock the table.
+const IdentityKeySQL = `
     SELECT NULL::int2[] WHERE c.relreplident = 'f'
     UNION ALL
-    SELECT (i.indkey::int2[])[:i.indnkeyatts - 1] FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisvalid
-      AND CASE c.relreplident WHEN 'd' THEN i.indisprimary WHEN 'i' THEN i.indisreplident END
-    OFFSET 0) identity(key)
+    SELECT (i.indkey::int2[])[:i.indnkeyatts - 1] FROM pg_catalog.pg_index i
+    WHERE i.indrelid = c.oid AND i.indisvalid AND i.indimmediate
+      AND CASE c.relreplident WHEN 'd' THEN i.indisprimary WHEN 'i' THEN i.indisreplident END`
+
+// identitySQL is the condition that the table c has a replica identity which PostgreSQL accepts for updates and deletes
+// (CheckCmdReplicaIdentity in execReplication.c).
+const identitySQL = `EXISTS (SELECT FROM (` + IdentityKeySQL + ` OFFSET 0) identity(key)
   WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_publication p
     LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid
     WHERE (p.pubupdate OR p.pubdelete) AND (` + unlistedSQL + ` OR ` + filteredSQL + ` OR ` + generatedSQL + `) OFFSET 0))`

@@ -29,7 +29,8 @@ func TestTablesThatTakeOnlyInserts(t *testing.T) {
 		"filtered_full":  full + listed + `where (v > 0)`,
 		"index_listed": `alter table %[1]s alter v set not null; create unique index by_v on %[1]s (v) include (id);
 			alter table %[1]s replica identity using index by_v; ` + listed + `(v)`,
-		"no_updates": listed + `where (v > 0) with (publish = 'insert')`,
+		"deferred_key": `alter table %[1]s drop constraint %[1]s_pkey, add primary key (id) deferrable`,
+		"no_updates":   listed + `where (v > 0) with (publish = 'insert')`,
 	}
 	if pgtest.Major(t) >= 18 {
 		tables["virtual_full"] = full + `alter table %[1]s add g int generated always as (id * 2) virtual`
