@@ -31,9 +31,7 @@ func (r *Resolver) Session(ctx context.Context, n topology.NodeState, sub topolo
 //
 // It reads from the LSN from. If that is before the progress, it also applies the transaction at the progress, unless
 // that has committed.
-func (r *Resolver) ApplyUntil(ctx context.Context, s *apply.Session, sub topology.Subscription,
-	from, until topology.LSN, policy conflict.Resolution,
-) error {
+func (r *Resolver) ApplyUntil(ctx context.Context, s *apply.Session, sub topology.Subscription, from, until topology.LSN) error {
 	node := s.Target.Node
 	provider, err := r.nodes.Observed(sub.Provider)
 	if err != nil {
@@ -49,7 +47,7 @@ func (r *Resolver) ApplyUntil(ctx context.Context, s *apply.Session, sub topolog
 	if err != nil {
 		return err
 	}
-	duplicates, err := duplicate.Begin(ctx, peers, duplicate.Rules{Policy: policy})
+	duplicates, err := duplicate.Begin(ctx, peers, duplicate.Rules{Policy: r.nodes.Conflicts})
 	if err != nil {
 		return postgres.Wrap(node, err)
 	}

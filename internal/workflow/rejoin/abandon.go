@@ -69,7 +69,7 @@ func (r *Run) redoAborted(ctx context.Context, laggard topology.NodeState, origi
 		if proven, err := s.Proven(ctx); err != nil || proven {
 			return err
 		}
-		return r.Links.ApplyUntil(ctx, s, sub, gap.From, s.Progress(), r.Conflicts)
+		return r.Links.ApplyUntil(ctx, s, sub, gap.From, s.Progress())
 	})
 }
 

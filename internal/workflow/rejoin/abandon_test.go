@@ -49,8 +49,8 @@ func (g *stuckGap) abandon(laggard string, policy conflict.Resolution) {
 	p := planner.Plan{Cluster: "app", Kind: planner.Rejoin, Node: "n1", Survivors: readers, Readers: readers}
 	_, err := g.Engine.MarkGap(g.ctx, laggard, "n1", g.from, g.to)
 	g.Must(err)
+	g.policy = policy
 	r := g.newRun()
-	r.Conflicts = policy
 	_, err = r.applyRelease(g.ctx, p, planner.Step{Node: laggard, Target: laggard})
 	g.Must(err, r.Close(g.ctx))
 }

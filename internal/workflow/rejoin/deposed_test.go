@@ -24,6 +24,7 @@ type deposed struct {
 	workflowtest.Lab
 	ctx       context.Context
 	oneWriter bool
+	policy    conflict.Resolution
 	// engine is that of the next run, lost the nodes that it does not see.
 	engine Engine
 	lost   []string
@@ -98,6 +99,7 @@ func (d *deposed) reconnect() {
 func (d *deposed) newRun() *Run {
 	gaps, waiter := d.Parts(d.ctx, d.Engine, d.lost...)
 	r := New(d.engine, gaps, waiter, nil)
+	r.Conflicts = d.policy
 	r.Links = linkheal.NewResolver(d.Engine, r.Nodes)
 	r.Terms = &Terms{OneWriter: d.oneWriter, Primary: func() string { return "n2" }}
 	r.DeliversUnsent = true

@@ -123,7 +123,7 @@ func (r *Run) advanceReader(ctx context.Context, reader, node string, marks []ta
 	return r.inSession(ctx, n, sub, func(s *apply.Session) (err error) {
 		for _, m := range marks {
 			if err == nil && s.Progress() < m.From {
-				err = r.Links.ApplyUntil(ctx, s, sub, s.Progress(), m.From, conflict.LastUpdateWins)
+				err = r.Links.ApplyUntil(ctx, s, sub, s.Progress(), m.From)
 			}
 			to := m.From
 			if m.undone {

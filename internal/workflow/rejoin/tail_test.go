@@ -20,6 +20,7 @@ import (
 	"healer/internal/mesh"
 	"healer/internal/rules/term"
 	"healer/internal/sql/keyset"
+	"healer/postgres"
 	"healer/postgres/engine"
 	"healer/postgres/mark"
 	"healer/topology"
@@ -174,6 +175,35 @@ func TestTailReachesAnAbsentSurvivor(t *testing.T) {
 	_, err = d.run("n3")
 	d.Must(err)
 	d.have(changedBalances, "2,990 3,1010 4,993 5,1007 8,999 9,1001")
+	d.settled()
+}
+
+// A kept transaction meets a row that n3 wrote while it was cut off. Both rows stay if the operator follows the remedy.
+func TestTailRemovesNoDuplicateUnderThePolicyStop(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	d := depose(t, false)
+	d.policy = conflict.Stop
+	d.Exec("n2", `alter subscription sub_n2_from_n3 disable`)
+	d.becomes("n3", `select count(*) from pg_replication_slots where active`, "0")
+	d.Exec("n3", `insert into person values (30, 'dee')`)
+	d.commits("n1", `insert into person values (10, 'dee')`, transfer(1, 2, 100), `alter subscription sub_n1_from_n2 enable`)
+	d.Exec("n2", transfer(2, 3, 10))
+	d.lost = []string{"n3"}
+	_, err := d.run("n2")
+	d.Must(err)
+
+	d.lost = nil
+	if _, err := d.run("n3"); !postgres.Is(err, "duplicate_undecided") {
+		t.Fatalf("the rejoin ends with %v, want a question", err)
+	}
+	d.Exec("n3", `update person set name = 'di' where id = 30`)
+	d.Exec("n2", `alter subscription sub_n2_from_n3 enable`)
+	d.reconnect()
+	_, err = d.run("n3")
+	d.Must(err)
+	d.have(`select * from person where id > 3`, "10,dee 30,di")
+	d.have(changedBalances, "2,990 3,1010")
 	d.settled()
 }
 
