@@ -208,7 +208,8 @@ test-spock: ## Run the tests that need Spock: HEALER_SPOCK_BINDIR=/usr/pgsql-17/
 	export HEALER_SPOCK_BINDIR $(TEST_ENV)
 	go test -count 1 -v $(TEST_FLAGS) -p 1 -run '$(SPOCK_TESTS)' $(SPOCK_PACKAGES) $(ARGS)
 	HEALER_TEST_ENGINE=spock go test -count 1 -v $(TEST_FLAGS) -p 1 -run '$(EITHER_TESTS)' $(EITHER_PACKAGES) $(ARGS)
-	go test -count 1 -v $(TEST_FLAGS) -p 1 -run '^(TestPrimaryMoves|TestWatcher)$$/^spock$$' ./internal/clustertest ./internal/data/migration/drift $(ARGS)
+	go test -count 1 -v $(TEST_FLAGS) -p 1 -run '^(TestPrimaryMoves|TestWatcher|TestRepairDoesNotGetAheadOfASlot)$$/^spock$$' \
+		./internal/command/verify ./internal/clustertest ./internal/data/migration/drift $(ARGS)
 
 # The seeds are fixed, so that what a change meets is not drawn anew for each.
 .PHONY: chaos

@@ -20,6 +20,8 @@ type Group struct {
 	Nodes []topology.NodeState
 	// Links are the subscriptions between the Nodes.
 	Links []engine.Pair
+	// Missing are the directions between them that have no known subscription, so that no barrier covers them.
+	Missing []engine.Pair
 
 	mesh   *Mesh
 	listed *listing
@@ -36,13 +38,17 @@ func (g *Group) Names() []string {
 	return names
 }
 
-// Where returns a copy of the group with only the links for which keep returns true.
+// Where returns a copy of the group with only the links for which keep returns true. For one that is Missing, keep
+// gets the zero Subscription.
 func (g *Group) Where(keep func(engine.Pair, topology.Subscription) bool) *Group {
-	return g.WithLinks(slices.DeleteFunc(slices.Clone(g.Links), func(link engine.Pair) bool {
+	unwanted := func(link engine.Pair) bool {
 		to, _ := g.Seen.Node(link.To)
 		sub, _ := to.From(link.From)
 		return !keep(link, sub)
-	}))
+	}
+	other := g.WithLinks(slices.DeleteFunc(slices.Clone(g.Links), unwanted))
+	other.Missing = slices.DeleteFunc(slices.Clone(g.Missing), unwanted)
+	return other
 }
 
 // Enabled returns a copy of the group with only the links whose subscriptions are enabled.

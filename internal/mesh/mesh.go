@@ -102,8 +102,13 @@ func (m *Mesh) Group(seen topology.Observation, nodes ...string) *Group {
 	}
 	for _, from := range nodes {
 		for _, to := range g.Nodes {
-			if _, subscribes := to.From(from); subscribes && from != to.Name {
-				g.Links = append(g.Links, engine.Pair{From: from, To: to.Name})
+			link := engine.Pair{From: from, To: to.Name}
+			switch _, subscribes := to.From(from); {
+			case from == to.Name:
+			case subscribes:
+				g.Links = append(g.Links, link)
+			default:
+				g.Missing = append(g.Missing, link)
 			}
 		}
 	}

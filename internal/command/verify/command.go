@@ -18,7 +18,6 @@ import (
 	"healer/internal/command/cli"
 	"healer/internal/command/sidebyside"
 	"healer/internal/data/compare/rowsync"
-	"healer/internal/data/repair/gate"
 	"healer/internal/data/repair/repairs"
 	"healer/internal/data/repair/repairs/permit"
 )
@@ -228,7 +227,7 @@ func (s *settings) compare(cmd *cobra.Command, c *config.Config, nodes []string,
 	}
 	if s.repair {
 		// A dry run is refused as well, because it shows what the repair would do.
-		if err := m.repair.Admit(ctx, gate.Intent{}); err != nil {
+		if err := m.mayRepair(ctx); err != nil {
 			return nil, err
 		}
 	}

@@ -15,9 +15,11 @@ import (
 	"healer/internal/command/reach"
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/compare/rowsync/bykey"
+	"healer/internal/data/repair/gate"
 	"healer/internal/data/repair/repairs"
 	"healer/internal/data/repair/repairs/permit"
 	"healer/internal/mesh"
+	"healer/internal/rules/undelivered"
 	"healer/internal/subtables"
 	"healer/internal/workflow/step"
 	"healer/topology"
@@ -115,17 +117,39 @@ func (m *comparison) exists(ctx context.Context, name topology.TableName) (bool,
 	return false, nil
 }
 
-// barrier waits until the nodes have applied what the others had committed.
-func (m *comparison) barrier(ctx context.Context) error {
-	return mesh.ByFlag("--barrier-timeout", m.barrierLimit, m.group.Barrier)(ctx)
+// mayRepair refuses at once what would be refused at the first write.
+func (m *comparison) mayRepair(ctx context.Context) error {
+	if err := m.repair.Admit(ctx, gate.Intent{}); err != nil {
+		return err
+	}
+	return mesh.Undelivered(m.group.Seen, m.missing())
+}
+
+// barrier waits for all changes that a repair could get ahead of.
+func (m *comparison) barrier(ctx context.Context) error { return m.await(ctx, undelivered.Readable) }
+
+// await waits until the nodes have applied what the others had committed, and what they lack of the outsiders' awaited slots.
+func (m *comparison) await(ctx context.Context, awaited func(topology.Slot) bool) error {
+	return mesh.ByFlag("--barrier-timeout", m.barrierLimit, func(ctx context.Context) error {
+		links := slices.Clone(m.group.Links)
+		for _, from := range m.outsiders() {
+			more, err := m.behind(ctx, from, awaited)
+			if err != nil {
+				return err
+			}
+			links = append(links, more...)
+		}
+		return m.Engine.Barrier(ctx, links)
+	})(ctx)
 }
 
 // patient is the barrier of a comparison that repairs nothing. If replication is held up from the beginning, rows can
-// still be found equal, with a note; only a difference cannot be told from what is late.
+// still be found equal, with a note; only a difference cannot be told from what is late. What a stopped link
+// from an outsider holds up is shown as a difference.
 func (m *comparison) patient() mesh.Barrier {
 	begun := false
 	return func(ctx context.Context) error {
-		err := m.barrier(ctx)
+		err := m.await(ctx, func(s topology.Slot) bool { return s.Active })
 		if !begun && ctx.Err() == nil {
 			m.late, err = err, nil
 		}
@@ -134,9 +158,8 @@ func (m *comparison) patient() mesh.Barrier {
 	}
 }
 
-// markUnsent marks rows that are about to be repaired for each node that the compared ones are fenced off from:
-// it is not sent the repair, and compared when it is taken back.
-func (m *comparison) markUnsent(ctx context.Context, rows bykey.RowSet) error {
+// away returns the other nodes that the compared ones are fenced off from.
+func (m *comparison) away() []string {
 	var away []string
 	for _, n := range m.group.Nodes {
 		for _, f := range n.Fences {
@@ -145,7 +168,13 @@ func (m *comparison) markUnsent(ctx context.Context, rows bykey.RowSet) error {
 			}
 		}
 	}
-	for _, lost := range away {
+	return away
+}
+
+// markUnsent marks rows that are about to be repaired for each node that is away:
+// it is not sent the repair, and compared when it is taken back.
+func (m *comparison) markUnsent(ctx context.Context, rows bykey.RowSet) error {
+	for _, lost := range m.away() {
 		if err := step.MarkForComparison(ctx, m.Engine, m.group.Names(), lost, rows); err != nil {
 			return err
 		}
@@ -170,6 +199,9 @@ func (m *comparison) notes() []string {
 		if !slices.Contains(m.group.Names(), n.Name) {
 			out = append(out, n.Name+" was not compared")
 		}
+	}
+	for _, link := range m.group.Missing {
+		out = append(out, link.To+" has no known subscription to "+link.From)
 	}
 	if m.late != nil {
 		out = append(out, "replication has not caught up, so rows may still change: "+m.late.Error())

@@ -65,7 +65,7 @@ func (r *Restorer) prepare(ctx context.Context) (err error) {
 	if err := m.observe(ctx, r.Nodes); err != nil {
 		return err
 	}
-	if err := m.repair.Admit(ctx, gate.Intent{}); err != nil {
+	if err := m.mayRepair(ctx); err != nil {
 		return err
 	}
 	r.specs, err = m.tables(ctx, nil, true)

@@ -12,7 +12,7 @@ import (
 func Among(nodes []topology.NodeState) (why, remedy string) {
 	for _, to := range nodes {
 		for _, from := range nodes {
-			if why, remedy := on(from, to); why != "" {
+			if why, remedy := On(from, to); why != "" {
 				return why, remedy
 			}
 		}
@@ -20,7 +20,8 @@ func Among(nodes []topology.NodeState) (why, remedy string) {
 	return "", ""
 }
 
-func on(from, to topology.NodeState) (why, remedy string) {
+// On is like Among, for one link.
+func On(from, to topology.NodeState) (why, remedy string) {
 	sub, reads := to.From(from.Name)
 	_, unknown := to.UnknownTo(from.Name)
 	switch {
@@ -31,10 +32,15 @@ func on(from, to topology.NodeState) (why, remedy string) {
 	}
 	// A subscription can be dropped without its slot, and created again. Agents may no longer know whose slot that is.
 	for _, s := range from.Slots {
-		if !s.Active && (s.Kind == topology.SlotForeign || s.Kind == topology.SlotMesh && s.To == to.Name) {
+		its := s.Kind == topology.SlotMesh && s.To == to.Name
+		unclaimed := s.Kind == topology.SlotForeign && !s.Active
+		if Readable(s) && (its || unclaimed) {
 			return fmt.Sprintf("%s does not subscribe to %s, whose slot %s may have changes for it", to.Name, from.Name, s.Name),
 				"create the subscription again: healer doctor prints the statements"
 		}
 	}
 	return "", ""
 }
+
+// Readable reports whether the slot can still deliver changes.
+func Readable(s topology.Slot) bool { return s.WALStatus != "lost" }

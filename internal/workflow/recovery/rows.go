@@ -157,11 +157,15 @@ func (r *Run) compareTables(ctx context.Context, p planner.Plan, l *gap.Laggard)
 	if source := sourceAgainstTails(p, r.trusted(p.Survivors), term.Latest(r.Observation())); source != "" {
 		winner = rowsync.Successor(source)
 	}
+	// Clients also write on the laggards that are left out.
+	inbound := r.Group(p.Survivors...).Where(func(link engine.Pair, _ topology.Subscription) bool {
+		return slices.Contains(scope.group.Names(), link.To)
+	})
 	// Conflicts is for a Compare that replaces the winner by an operator's.
 	res, err := r.options.Compare(ctx, scope.group, rowsync.Tables(scope.specs...), rowsync.Mode{Permit: r.Repair, Conflicts: resolution, Options: rowsync.Options{
 		Cluster: p.Cluster, Repair: true, Winner: winner, Deleted: known,
 		Repairing: step.MarkUnsent(r.engine, p),
-		Barrier:   r.waiter.Barrier(wait.Options{Nodes: p.Survivors, CompareLater: true}, scope.group.Links),
+		Barrier:   r.waiter.Barrier(wait.Options{Nodes: p.Survivors, CompareLater: true}, inbound.Links),
 	}})
 	return res.Report, deleted, postgres.Wrap(l.Target, err)
 }

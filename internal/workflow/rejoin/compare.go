@@ -15,7 +15,6 @@ import (
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/unique/unblock"
 	"healer/internal/mesh"
-	"healer/internal/rules/undelivered"
 	"healer/internal/workflow/step"
 	"healer/planner"
 	"healer/postgres"
@@ -109,9 +108,8 @@ func (r *Run) comparison(ctx context.Context, p planner.Plan, nodes []string) (c
 			}
 		}
 	}
-	if why, remedy := undelivered.Among(c.group.Nodes); why != "" {
-		return c, codes.New(string(planner.ComparisonWaits)).Conflict().Remedy(remedy).
-			Errorf("rows cannot be compared, because %s", why)
+	if err := mesh.Undelivered(c.group.Seen, step.Mutual(nodes)); err != nil {
+		return c, err
 	}
 	tables, err := c.group.Tables(ctx)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"healer/executor"
+	"healer/internal/data/compare/rowsync"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/workflow/workflowtest"
@@ -164,6 +165,10 @@ func TestNothingIsCopiedAheadOfAKeptSlot(t *testing.T) {
 	p := planner.Plan{Cluster: "app", Kind: planner.Rejoin, Node: "n3", Survivors: []string{"n1", "n2"}}
 	if _, err := r.applyCompare(ctx, p, planner.Step{}); !postgres.Is(err, string(planner.ComparisonWaits)) {
 		t.Errorf("the comparison ends with %v, want it to wait", err)
+	}
+	repair := rowsync.Mode{Permit: r.Repair, Options: rowsync.Options{Repair: true}}
+	if _, err := rowsync.Run(ctx, r.Group("n1", "n2", "n3"), rowsync.All(), repair); !postgres.Is(err, string(planner.ComparisonWaits)) {
+		t.Errorf("any other repair ends with %v, want it to wait", err)
 	}
 	if rows := l.Text("n2", `select count(*)::text from t`); rows != "0" {
 		t.Errorf("%s rows were copied", rows)

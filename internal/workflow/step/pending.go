@@ -13,7 +13,6 @@ import (
 	"healer/internal/mesh"
 	"healer/internal/sql/keyset"
 	"healer/planner"
-	"healer/postgres/engine"
 	"healer/postgres/mark"
 	"healer/topology"
 )
@@ -126,16 +125,11 @@ func Differing(report rowsync.Report) (string, topology.Class) {
 	return strings.Join(bad, "; "), class
 }
 
-// Comparable returns the group of these nodes, with the links that work or will resume without an operator. It fails while a
-// link may be unknown, because a table might then be compared without one of its nodes.
+// Comparable returns the group of these nodes. It fails while a link may be unknown, because a table might then be compared
+// without one of its nodes.
 func (r *Nodes) Comparable(nodes []string) (*mesh.Group, error) {
 	g := r.Group(nodes...)
-	if err := cmp.Or(g.Unreachable(), g.UnknownProvider()); err != nil {
-		return nil, err
-	}
-	return g.Where(func(_ engine.Pair, sub topology.Subscription) bool {
-		return sub.Enabled || sub.Halted || sub.TakenOver()
-	}), nil
+	return g, cmp.Or(g.Unreachable(), g.UnknownProvider())
 }
 
 // StillCopying returns a transient fault for the first table that a comparison skipped because its initial copy

@@ -66,7 +66,7 @@ func Run(ctx context.Context, g *mesh.Group, scope Scope, m Mode) (Outcome, erro
 		m.Replicated = replicatedIn(ctx, g)
 	}
 	m.Barrier = untilVisible(g, m)
-	m.Repairing = unlessFenced(g, unlessCopying(g, m.Repairing))
+	m.Repairing = unlessCutOff(g, unlessCopying(g, m.Repairing))
 	return scope.compare(ctx, g, m)
 }
 
@@ -94,9 +94,13 @@ func unlessCopying(g *mesh.Group, then func(context.Context, bykey.RowSet) error
 	}
 }
 
-// unlessFenced wraps a Repairing callback with a check that no compared node has been fenced meanwhile.
-func unlessFenced(g *mesh.Group, then func(context.Context, bykey.RowSet) error) func(context.Context, bykey.RowSet) error {
+// unlessCutOff wraps a Repairing callback with a check for changes that the barrier has not waited for: those of a dropped
+// subscription whose slot remains, and of a node that has been fenced meanwhile.
+func unlessCutOff(g *mesh.Group, then func(context.Context, bykey.RowSet) error) func(context.Context, bykey.RowSet) error {
 	return func(ctx context.Context, rows bykey.RowSet) error {
+		if err := mesh.Undelivered(g.Seen, g.Missing); err != nil {
+			return err
+		}
 		if err := g.NewFence(ctx); err != nil {
 			return err
 		}
