@@ -80,6 +80,8 @@ type op struct {
 	suspect *Change
 	// retries counts how often the change has been rolled back to its savepoint.
 	retries int
+	// stop is set if the replay has to end before the change's transaction.
+	stop error
 	// leftOut is set if the change is to be skipped.
 	leftOut bool
 	// obstacle is set if it is skipped because another row has the same unique value.
@@ -241,13 +243,21 @@ func (a *applier) applyBatch(ctx context.Context, ops []op) error {
 		return nil
 	}
 	err := a.resolveConflicts(ctx, ops)
+	var stop error
 	for err == nil && len(ops) > 0 {
+		if before, why := untilStop(ops); why != nil {
+			ops, stop = before, why
+			continue
+		}
 		ops, err = a.sendUntilClash(ctx, ops)
 	}
 	if err != nil {
 		return a.fail(ctx, err)
 	}
-	return a.classify(ctx)
+	if err := a.classify(ctx); err != nil || stop == nil {
+		return err
+	}
+	return a.fail(ctx, stop)
 }
 
 // send runs the statements in one round trip, and passes each result to answered, up to the first error. A new statement is

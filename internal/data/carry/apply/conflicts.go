@@ -30,9 +30,12 @@ func (a *applier) resolveConflicts(ctx context.Context, ops []op) error {
 	if a.clashes.Referee == nil {
 		return a.resolveGroups(ctx, groups)
 	}
-	for i := range groups { // a Referee waits for other nodes, so each table's rows are read as late as possible
+	for i := 0; i < len(groups); i++ { // a Referee waits for other nodes, so each table's rows are read as late as possible
 		if err := a.resolveGroups(ctx, groups[i:i+1]); err != nil {
 			return err
+		}
+		if before, stop := untilStop(ops); stop != nil {
+			groups = byTable(before) // the tables keep their order
 		}
 	}
 	return nil
@@ -97,10 +100,11 @@ func (a *applier) resolveTable(ctx context.Context, b *Table, ops []*op, rows []
 		if !rows[i].Present || taken[o.key.ID()] {
 			continue
 		}
-		meeting, why, err := a.decide(o, rows[i], decisions)
-		if err != nil {
-			return err
+		o.stop = decisions[o].Stop
+		if o.stop != nil {
+			break
 		}
+		meeting, why := a.decide(o, rows[i], decisions)
 		switch meeting {
 		case conflict.Yields:
 			losers = append(losers, loser{op: o, key: o.key, fate: gate.Discarded, why: why, row: rows[i]})

@@ -67,27 +67,38 @@ func (a *applier) decisions(ctx context.Context, b *Table, ops []*op, rows []con
 
 // decide is decideByPolicy, unless a decision or the Referee overrides it. Once a row has lost, its later changes are skipped
 // too, so that they do not modify the winning row.
-func (a *applier) decide(o *op, row conflict.Version, decisions map[*op]Decision) (conflict.Meeting, conflict.Reason, error) {
+func (a *applier) decide(o *op, row conflict.Version, decisions map[*op]Decision) (conflict.Meeting, conflict.Reason) {
 	ref := a.clashes.Referee
 	r, asked := decisions[o]
 	switch {
-	case r.Stop != nil:
-		return conflict.Stops, r.Why, r.Stop
 	case r.Wins:
-		return conflict.Overwrites, r.Why, nil
+		return conflict.Overwrites, r.Why
 	case asked:
 		ref.SetAside(o.Table.Binding, o.key)
 		o.leftOut = true
-		return conflict.Yields, r.Why, nil
+		return conflict.Yields, r.Why
 	case row.Stamp.Author != a.s.Target.Origin && a.aside(o):
 		o.leftOut = true
 		if o.Kind == wal.MsgDelete || o.To != nil {
-			return conflict.Yields, conflict.Withdrawn, nil
+			return conflict.Yields, conflict.Withdrawn
 		}
-		return conflict.Yields, conflict.ByPolicy, nil
+		return conflict.Yields, conflict.ByPolicy
 	}
-	meeting, why := a.decideByPolicy(o, row)
-	return meeting, why, nil
+	return a.decideByPolicy(o, row)
+}
+
+// untilStop returns the first stop of a batch, and the transactions before it. These have to be applied, because an apply worker
+// that resumed with them would overwrite newer rows.
+func untilStop(ops []op) (before []op, stop error) {
+	for i := range ops {
+		if ops[i].stop != nil {
+			return before, ops[i].stop
+		}
+		if ops[i].Kind == wal.MsgCommit {
+			before = ops[:i+1]
+		}
+	}
+	return ops, nil
 }
 
 // aside reports whether a change is meant for a row that has lost its key to the target's row.
