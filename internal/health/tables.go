@@ -30,8 +30,12 @@ func unreceivedTables(f Facts, n topology.NodeState) []Finding {
 
 func replicaIdentities(f Facts, n topology.NodeState) (out []Finding) {
 	for _, k := range f.Servers[n.Name].Keyless {
+		key := "add a primary key that is not deferrable (in place of one that is)"
+		if k.Identity != "default" {
+			key = "ALTER TABLE " + k.Table + " REPLICA IDENTITY DEFAULT once it has a primary key"
+		}
 		out = append(out, codes.New("no_key").On(n.Name).
-			Remedyf("ALTER TABLE %s ADD PRIMARY KEY (...) NOT DEFERRABLE, or ALTER TABLE %s REPLICA IDENTITY FULL", k.Table, k.Table).
+			Remedyf("%s, or ALTER TABLE %s REPLICA IDENTITY FULL", key, k.Table).
 			Reportf(Warning, "table %s is published without a usable key (replica identity %s): "+
 				"PostgreSQL refuses its UPDATEs and DELETEs", k.Table, k.Identity))
 	}
