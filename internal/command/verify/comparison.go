@@ -122,7 +122,7 @@ func (m *comparison) mayRepair(ctx context.Context) error {
 	if err := m.repair.Admit(ctx, gate.Intent{}); err != nil {
 		return err
 	}
-	return mesh.Undelivered(m.group.Seen, m.missing())
+	return cmp.Or(m.unreadable(), mesh.Undelivered(m.group.Seen, m.missing()))
 }
 
 // barrier waits for all changes that a repair could get ahead of.
@@ -198,6 +198,12 @@ func (m *comparison) notes() []string {
 	for _, n := range m.group.Seen.Nodes {
 		if !slices.Contains(m.group.Names(), n.Name) {
 			out = append(out, n.Name+" was not compared")
+		}
+	}
+	for _, n := range m.outsiders() {
+		if !n.Reachable {
+			out = append(out, fmt.Sprintf("%s cannot be queried, and is not fenced off: it may yet send rows that a repair copies. "+
+				"If it has failed: healer recovery run --failed %[1]s --dry-run", n.Name))
 		}
 	}
 	for _, link := range m.group.Missing {

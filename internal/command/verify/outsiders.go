@@ -4,18 +4,31 @@ import (
 	"context"
 	"slices"
 
+	"healer/internal/mesh"
 	"healer/postgres/engine"
 	"healer/topology"
 )
 
-// An outsider is a running node that --between leaves out. If its change has reached only some of the compared nodes, that
+// An outsider is a node that --between leaves out. If its change has reached only some of the compared nodes, that
 // looks like a difference, and a repair would put a duplicate in the way of the apply workers on the rest.
 
 // outsiders returns these nodes, except those that are fenced off: their rejoin deals with the repaired rows.
 func (m *comparison) outsiders() []topology.NodeState {
 	return slices.DeleteFunc(slices.Clone(m.group.Seen.Nodes), func(n topology.NodeState) bool {
-		return !n.Reachable || n.InRecovery || slices.Contains(m.group.Names(), n.Name) || slices.Contains(m.away(), n.Name)
+		return n.InRecovery || slices.Contains(m.group.Names(), n.Name) || slices.Contains(m.away(), n.Name)
 	})
+}
+
+// unreadable returns a fault for an outsider that cannot be queried, and so not waited for, although it is still sending.
+func (m *comparison) unreadable() error {
+	for _, from := range m.outsiders() {
+		for _, to := range m.group.Nodes {
+			if sub, _ := to.From(from.Name); !from.Reachable && sub.Worker == topology.WorkerIdle {
+				return mesh.NodeUnreachable(from, to.Name+" still replicates from it, so a repair has to query it too: let Healer connect, or stop that server")
+			}
+		}
+	}
+	return nil
 }
 
 // missing returns the links to the compared nodes that have no subscription.

@@ -85,3 +85,15 @@ func TestRepairDoesNotGetAheadOfASlot(t *testing.T) {
 		})
 	}
 }
+
+func TestRepairNeedsAnOutsiderThatStillSends(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	r := &rig{Lab: pgtest.NewLab(t, localpg.Options{Schema: []string{`create table account (id int primary key)`}})}
+	r.file = pgtest.Unattended(t, r.Mesh).Path()
+	r.disable("n2")
+	r.Exec("n3", `insert into account values (1)`)
+	r.Must(r.Mesh.WaitCaughtUp(r.Context(), "n1", "n3"))
+	r.Exec("n3", `update pg_database set datallowconn = false`)
+	r.ends("--repair --between n1,n2", 3, "n1 still replicates from it", "")
+}

@@ -4,6 +4,7 @@ package undelivered
 
 import (
 	"fmt"
+	"strings"
 
 	"healer/topology"
 )
@@ -31,15 +32,19 @@ func On(from, to topology.NodeState) (why, remedy string) {
 		return fmt.Sprintf("subscription %s on %s is disabled", sub.Name, to.Name), "on " + to.Name + ": " + sub.Enable
 	}
 	// A subscription can be dropped without its slot, and created again. Agents may no longer know whose slot that is.
+	var kept []string
 	for _, s := range from.Slots {
 		its := s.Kind == topology.SlotMesh && s.To == to.Name
 		unclaimed := s.Kind == topology.SlotForeign && !s.Active
 		if Readable(s) && (its || unclaimed) {
-			return fmt.Sprintf("%s does not subscribe to %s, whose slot %s may have changes for it", to.Name, from.Name, s.Name),
-				"create the subscription again: healer doctor prints the statements"
+			kept = append(kept, s.Name)
 		}
 	}
-	return "", ""
+	if len(kept) == 0 {
+		return "", ""
+	}
+	return fmt.Sprintf("%s does not subscribe to %s, whose slot %s may have changes for it", to.Name, from.Name, strings.Join(kept, " or ")),
+		"create the subscription again: healer doctor prints the statements"
 }
 
 // Readable reports whether the slot can still deliver changes.
