@@ -31,7 +31,7 @@ func TestUnsentTransactionsAreAppliedUpToAQuestion(t *testing.T) {
 	for query, want := range map[string]string{
 		`select balance from account where id = 1`:   "2",
 		`select name from person where id in (1, 6)`: "new, of n2",
-		`select v from t`:       "unsent",
+		`select v from t`: "unsent",
 	} {
 		if got := g.Text("n2", `select string_agg(v::text, ', ' order by v) from (`+query+`) q(v)`); got != want {
 			t.Errorf("%s returns %s, want %s", query, got, want)
