@@ -205,6 +205,9 @@ func holdsUpNothing(t *testing.T, engine string) {
 		t.Errorf("events: %v", got)
 	}
 
+	// A transaction that found no row has not moved n3's progress, so the refused UPDATE could be part of the next gap.
+	c.Exec("n2", "INSERT INTO entry VALUES ('sent', 1, '{}')")
+	c.CaughtUp()
 	c.Mesh.Link("n2", "n3").Cut()
 	c.Exec("n2", "INSERT INTO entry VALUES ('n2', 1, '{}')")
 	c.CaughtUp("n2", "n1")
