@@ -284,6 +284,9 @@ func (f *secured) readers() {
 
 // requests are invalid or unauthenticated requests to the API.
 func (f *secured) requests() {
+	// One byte too many, so that all is sent before the agent hangs up. A client that is still sending may see only the reset.
+	const limit = 16 << 10
+	oversize := `{"reason": "` + strings.Repeat("x", limit+1-len(`{"reason": ""}`)) + `"}`
 	for name, c := range map[string]struct {
 		method, path, token, body string
 		code                      int
@@ -291,7 +294,7 @@ func (f *secured) requests() {
 	}{
 		"no token":     {http.MethodPost, "/v1/control/pause", "", "{}", 401, "token_wrong"},
 		"wrong token":  {http.MethodPost, "/v1/control/pause", "guess", "{}", 401, "token_wrong"},
-		"oversize":     {http.MethodPost, "/v1/control/pause", apiToken, `{"reason": "` + strings.Repeat("x", 64<<10) + `"}`, 413, "body_too_large"},
+		"oversize":     {http.MethodPost, "/v1/control/pause", apiToken, oversize, 413, "body_too_large"},
 		"out of it":    {http.MethodGet, "/console/..%2f..%2f..%2fetc%2fpasswd", "", "", 404, "not_found"},
 		"nowhere":      {http.MethodGet, "/etc/passwd", "", "", 404, "not_found"},
 		"a method":     {http.MethodDelete, "/v1/status", "", "", 405, "method"},
