@@ -51,7 +51,7 @@ func (w World) delays(acts bool) (out []Backlog) {
 	for _, link := range w.Behind {
 		from, _ := w.Observation.Node(link.Provider)
 		slot, kept := from.Slot(topology.SlotMesh, link.Subscriber, "")
-		if w.Orders.Policy.Mode == ModeAuto && kept && slot.WALStatus != "lost" && w.bothEndsInMesh(link) && w.marksBacklogs(from, acts) &&
+		if w.Orders.Policy.Mode == ModeAuto && kept && undelivered.Readable(slot) && w.bothEndsInMesh(link) && w.marksBacklogs(from, acts) &&
 			!slices.ContainsFunc(from.OwedTo(link.Subscriber), isBacklog) && !w.singleWriterLag(link) {
 			out = append(out, Backlog{Node: link.Subscriber, On: link.Provider, From: slot.Confirmed, Delayed: true})
 		}

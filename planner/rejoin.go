@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"healer/internal/rules/term"
+	"healer/internal/rules/undelivered"
 	"healer/topology"
 )
 
@@ -284,7 +285,7 @@ func checkSlot(server, provider topology.NodeState, sub topology.Subscription, t
 		return refuse(RejoinSlotMissing, provider.Name, Reunite(server),
 			"slot %q on %s, used by subscription %s on %s, no longer exists: the changes that it retained cannot be sent",
 			sub.Slot, provider.Name, sub.Name, to)
-	case !usable(slot):
+	case !undelivered.Readable(slot):
 		return refuse(RejoinSlotLost, provider.Name, Reunite(server),
 			"slot %s on %s, used by subscription %s on %s, has lost its WAL",
 			slot.Name, provider.Name, sub.Name, to)

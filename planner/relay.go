@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/rules/undelivered"
 	"healer/topology"
 )
 
@@ -114,7 +115,7 @@ type linkEnds struct {
 func (e linkEnds) slotGone() bool {
 	slot, there := slotFor(e.provider, e.target.sub, e.Subscriber)
 	_, unread := e.provider.Unread()
-	return e.provider.Reachable && !e.provider.InRecovery && !unread && (!there || !usable(slot))
+	return e.provider.Reachable && !e.provider.InRecovery && !unread && (!there || !undelivered.Readable(slot))
 }
 
 // linksOf lists the links whose subscribers could be read.

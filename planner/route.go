@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/rules/undelivered"
 	"healer/topology"
 )
 
@@ -43,17 +44,14 @@ func route(origin string, s, target survivor) (Lane, *obstacle) {
 	// Reuse an existing clone, unless it is ahead of the recovery slot. Then it has been advanced, and is recreated.
 	read := lane.Slot
 	switch {
-	case hasClone && usable(clone) && (!hasSlot || !usable(slot) || clone.Confirmed <= slot.Confirmed):
+	case hasClone && undelivered.Readable(clone) && (!hasSlot || !undelivered.Readable(slot) || clone.Confirmed <= slot.Confirmed):
 		read = lane.Clone
-	case hasSlot && usable(slot):
+	case hasSlot && undelivered.Readable(slot):
 	default:
 		return lane, noSlot(origin, s, target.NodeState, hasSlot || hasClone)
 	}
 	return lane, checkDecodable(origin, s, target, read)
 }
-
-// usable reports whether the slot's WAL is still there.
-func usable(s topology.Slot) bool { return s.WALStatus != "lost" }
 
 // noSlot explains why the source has no slot to read the gap from.
 func noSlot(origin string, s survivor, target topology.NodeState, lost bool) *obstacle {

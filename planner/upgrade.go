@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"healer/internal/rules/undelivered"
 	"healer/topology"
 )
 
@@ -56,7 +57,7 @@ func looksUpgraded(server topology.NodeState, obs topology.Observation, m topolo
 	return keepsSlots(server) && len(server.Subscriptions) >= len(readers) && !slices.ContainsFunc(readers, func(r survivor) bool {
 		slot, there := slotFor(server, r.sub, r.Name)
 		_, barred := r.BarOf(server.Name)
-		return barred || !there || !usable(slot) || slot.Restart <= max(m.Flushed, m.Applied[r.Name].LSN) || server.Flushed < r.sub.Progress
+		return barred || !there || !undelivered.Readable(slot) || slot.Restart <= max(m.Flushed, m.Applied[r.Name].LSN) || server.Flushed < r.sub.Progress
 	})
 }
 

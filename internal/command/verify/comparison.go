@@ -117,7 +117,7 @@ func (m *comparison) exists(ctx context.Context, name topology.TableName) (bool,
 	return false, nil
 }
 
-// mayRepair refuses at once what would be refused at the first write.
+// mayRepair refuses a repair before any row is read. The gate is asked again before each write, but the outsiders are checked only here.
 func (m *comparison) mayRepair(ctx context.Context) error {
 	if err := m.repair.Admit(ctx, gate.Intent{}); err != nil {
 		return err
