@@ -134,7 +134,7 @@ linters:
           list-mode: lax
           files:
             - "${config-path}/{topology,control,docs}/**"
-            - "${config-path}/internal/{build,codes,concurrent,file,text,rules,sql}/**"
+            - "${config-path}/internal/{build,codes,concurrent,file,text,rules,sql,installed}/**"
             - "!$test"
           allow: [healer/topology, healer/internal/codes, healer/internal/file, healer/internal/rules, healer/internal/sql]
           deny:

@@ -49,7 +49,7 @@ func (a *agent) jobs(w *work) []periodic.Job {
 		Run: w.publications.Keep,
 	}, {
 		Name: "set up the event triggers completely", Off: a.Witness,
-		Every: time.Minute, Retry: 5 * time.Second, OnChange: w.triggers.Summary, Observed: true,
+		Every: 45 * time.Second, Retry: 5 * time.Second, OnChange: w.triggers.Summary, Observed: true,
 		When: w.triggers.Allowed, Timeout: observe.ReadLimit,
 		Run: w.triggers.Keep,
 	}, {

@@ -99,7 +99,7 @@ func TestRecordedChangeIsNotCarriedFromTheCatalogs(t *testing.T) {
 	t.Parallel()
 	c := newRecording(t, nil)
 	c.Must(c.Mesh.Follow(t.Context(), "n3", "n1", false))
-	const unlocked = "SET LOCAL healer_ddl.lock_waived = on; " // as if no agent had answered
+	const unlocked = "SELECT healer_ddl.note('waived', 'on'); " // as if no agent had answered
 	c.Exec("n1", unlocked+"ALTER TABLE items ALTER price TYPE bigint USING price * 100")
 	c.Exec("n1", unrecorded+"CREATE VIEW by_plan AS SELECT 1")
 	c.selects("to_regclass('by_plan')", "by_plan", "n2")

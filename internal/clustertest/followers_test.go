@@ -136,7 +136,7 @@ func TestMigrationsDuringARebuild(t *testing.T) {
 	c.selects("TABLE zone", "1")
 	gate, err := c.Mesh.Node("n3").Connect(t.Context())
 	c.Must(err)
-	c.Must(gate.PgConn().Exec(t.Context(), `BEGIN READ WRITE; SET LOCAL synchronous_commit = local; SET LOCAL healer_ddl.depth = 1;
+	c.Must(gate.PgConn().Exec(t.Context(), `BEGIN READ WRITE; SET LOCAL synchronous_commit = local; SET LOCAL healer.record_ddl = off;
 		CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'refused'; END $$;
 		CREATE TRIGGER refuse BEFORE INSERT ON live FOR EACH ROW EXECUTE FUNCTION refuse(); ALTER TABLE live ENABLE ALWAYS TRIGGER refuse;
 		COMMIT; SELECT pg_advisory_lock(7)`).Close())

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"healer/config"
-	"healer/internal/data/migration/journal"
+	"healer/internal/installed"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
@@ -17,7 +17,7 @@ func TestAdvisingAgentsReportRolesAndFailuresToReadThem(t *testing.T) {
 	c.cfg.Mode, c.cfg.Writers, c.cfg.Roles.Follow = config.ModeAdvise, config.WritersPrimary, true
 	c.cfg.Schema = config.Schema{Heal: config.HealSchema, Triggers: true}
 	const unreadable = "DROP FUNCTION healer_ddl.role_secrets"
-	c.Everywhere(journal.Script("postgres"))
+	c.Everywhere(installed.Script("postgres"))
 	c.Exec("n1", "ALTER ROLE leaver NOLOGIN")
 	c.Exec("n3", unreadable)
 	c.startAll()

@@ -7,6 +7,7 @@ import (
 	"healer/config"
 	"healer/internal/codes"
 	"healer/internal/data/migration/journal"
+	"healer/internal/installed"
 	"healer/planner"
 	"healer/topology"
 )
@@ -69,14 +70,20 @@ func triggers(f Facts, n topology.NodeState) []Finding {
 		found.Remedy = "agents install them within a minute; or " + found.Remedy
 	}
 	switch {
+	case s.Disabled:
+		found.Code = "ddl_triggers_disabled"
+		found.Detail = s.WhyDisabled() + ", so migrations on this node are not recorded as they should be"
+		if s.WhyDisabled() == s.Hindrance {
+			found.Remedy = "as a superuser on " + n.Name + ", remove that"
+		}
 	case !s.Installed() && s.Superuser && len(f.Agents) == 0:
 		return nil // nothing is wrong before the agents' first start
 	case !s.Installed():
 		found.Code, found.Detail = journal.CodeMissing, "the event triggers that replicate migrations are not installed for Healer's role"
-	case s.Disabled:
-		found.Code, found.Detail = "ddl_triggers_disabled", "an event trigger _healer_ddl_... is disabled or dropped, so migrations on this node are not recorded as they should be"
-	case s.Version < journal.Version:
-		found.Code, found.Detail = "ddl_triggers_outdated", "the event triggers were installed by an earlier version of Healer"
+	case s.Version < installed.Version:
+		found.Code = "ddl_triggers_outdated"
+		found.Detail = "the event triggers were installed by an earlier version of Healer. Those of releases up to 0.7 " +
+			"let any role stop replication, and may let the database's owner become a superuser: docs/upgrades.md#releases"
 	case recordable && !s.Records() && len(f.Agents) > 0 && len(f.Config.Nodes) > 1 && allHaveTriggers(f):
 		found.Code, found.Detail = "ddl_triggers_idle", "the event triggers are installed, but agents have not switched them on"
 		found.Remedy = "check that mode is auto, Healer is not paused, and all agents have loaded a configuration " +
@@ -127,10 +134,10 @@ func (s Server) Unrecorded(node string, obs topology.Observation, prepared []str
 	switch {
 	case !journal.Recordable(obs.Nodes):
 		why = "a node's release of PostgreSQL cannot apply them"
+	case s.Journal.Disabled:
+		why = s.Journal.WhyDisabled()
 	case !s.Journal.Installed():
 		why = "the event triggers are not installed for Healer's role"
-	case s.Journal.Disabled:
-		why = "an event trigger is disabled or dropped"
 	case len(slots) > 0:
 		why = "that could stop the readers of the slots " + strings.Join(slots, ", ")
 	case !s.Journal.Records():

@@ -6,12 +6,13 @@ import (
 
 	"healer/api"
 	"healer/internal/data/migration/journal"
+	"healer/internal/installed"
 	"healer/topology"
 )
 
 func TestReleaseThatForgetsTheOrigin(t *testing.T) {
 	t.Parallel()
-	idle := journal.State{Version: journal.Version, Subscriptions: []string{"s"}}
+	idle := journal.State{Version: installed.Version, Subscriptions: []string{"s"}}
 	recording := idle
 	recording.Settings.Record = true
 	for name, c := range map[string]struct {
@@ -49,7 +50,7 @@ func TestEveryCauseOfUnrecordedDDL(t *testing.T) {
 		"slots new":         func(s *Server, _ *topology.NodeState) { s.Readers.Exposed = []string{"new"} },
 		"have not switched": func(s *Server, _ *topology.NodeState) { s.Journal.Settings.Record = false },
 	} {
-		s := Server{Journal: &journal.State{Version: journal.Version - 1, Subscriptions: []string{"s"}}}
+		s := Server{Journal: &journal.State{Version: installed.Version - 1, Subscriptions: []string{"s"}}}
 		s.Journal.Settings.Record = true
 		obs := topology.Observation{Nodes: []topology.NodeState{{Name: "n1"}, {Name: "n2"}}}
 		change(&s, &obs.Nodes[1])

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"healer/config"
 	"healer/internal/agent/facts"
@@ -22,6 +23,8 @@ type Triggers struct {
 	Schemas *drift.Watcher
 	// Primary returns the current primary; empty if there is none.
 	Primary func() string
+	// FailsToRecord reports whether a node was last seen not to record.
+	FailsToRecord func(node string) bool
 	// Acts reports whether this agent runs the plans of the cluster.
 	Acts func() bool
 }
@@ -57,5 +60,6 @@ func (t *Triggers) Summary(w planner.World) string {
 			signs[node] = s.Sign
 		}
 	}
-	return fmt.Sprint(facts.SubscriptionSummary(w.Observation), signs, t.Primary())
+	failing := slices.ContainsFunc(w.Observation.Names(), t.FailsToRecord)
+	return fmt.Sprint(facts.SubscriptionSummary(w.Observation), signs, t.Primary(), failing)
 }

@@ -14,9 +14,9 @@ import (
 	"healer/internal/bench/figures"
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/carry/replay"
-	"healer/internal/data/migration/journal"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/server/wal"
+	"healer/internal/installed"
 	"healer/internal/lab/localpg"
 	"healer/internal/sql/keyset"
 	"healer/topology"
@@ -121,7 +121,7 @@ func (c *cluster) prepare(ctx context.Context, w workload, scale float64) error 
 		return err
 	}
 	// With the file of healer init, these triggers fire for an apply worker and for a replay alike.
-	triggers := journal.Script("postgres") + `; select healer_ddl.set_order_triggers(oid, true)
+	triggers := installed.Script("postgres") + `; select healer_ddl.set_order_triggers(oid, true)
 		from pg_class where relname ~ '^t[0-9]*$'`
 	if err := exec(ctx, c.laggard, triggers); err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"healer/config"
-	"healer/internal/data/migration/journal"
 	"healer/internal/data/roles"
+	"healer/internal/installed"
 	"healer/internal/sql/schema"
 	"healer/postgres/grants"
 )
@@ -115,9 +115,9 @@ func chosenGrants(c *config.Config, role string, readable bool) (out []grants.St
 func eventTriggers(role string, readable bool) grants.Statement {
 	const why = "The event triggers that replicate schema changes. They rest until agents with ddl_triggers switch them on"
 	if readable {
-		return grants.Statement{Why: why, SQL: journal.Script(role)}
+		return grants.Statement{Why: why, SQL: installed.Script(role)}
 	}
-	return grants.Statement{Why: why + ". healer grants --readable prints them as plain SQL", SQL: journal.Packed(role)}
+	return grants.Statement{Why: why + ". healer grants --readable prints them as plain SQL", SQL: installed.Packed(role)}
 }
 
 // firstOwner does nothing on a server that has a peer.

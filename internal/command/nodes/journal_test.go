@@ -12,6 +12,7 @@ import (
 	"healer/internal/command/uninstall"
 	"healer/internal/data/migration/journal"
 	"healer/internal/data/migration/journal/journaltest"
+	"healer/internal/installed"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/grants"
@@ -50,8 +51,8 @@ func TestNodesJoinTheJournal(t *testing.T) {
 	add := func(name string) []string {
 		return []string{"add", name, "--yes", "--pg-bin", programs.BinDir, "--dsn", fmt.Sprint("host=127.0.0.1 port=", l.Mesh.Node(name).Port())}
 	}
-	l.Exec("n1", journal.Script("healer"))
-	l.Exec("n2", journal.Script("healer"))
+	l.Exec("n1", installed.Script("healer"))
+	l.Exec("n2", installed.Script("healer"))
 	l.ok(new(struct{}), add("n2")...)
 	const made = `SELECT concat(extowner::regrole, ' ', (SELECT count(*) FROM pg_stats WHERE tablename = 'first')) FROM pg_extension WHERE extname = 'citext'`
 	if got := l.Text("n2", made); got != "app 1" {
@@ -60,7 +61,7 @@ func TestNodesJoinTheJournal(t *testing.T) {
 	journaltest.Connect(l.Lab, login, journal.Settings{Record: true}, true, "n1", "n2")
 
 	l.fails("run the output of healer grants", add("n3")...)
-	l.Exec("n3", journal.Script("healer"))
+	l.Exec("n3", installed.Script("healer"))
 	l.ok(new(struct{}), add("n3")...)
 	l.migrates("n1", "after_add")
 	l.migrates("n3", "from_new_node")

@@ -21,8 +21,10 @@ const grantSQL = `BEGIN
 IF pg_catalog.to_regclass($$healer_ddl.role_changes$$) IS NOT NULL THEN
 	GRANT INSERT ON healer_ddl.role_changes TO %[1]s;
 	GRANT EXECUTE ON FUNCTION healer_ddl.role_secrets, healer_ddl.follow_roles, healer_ddl.lock_roles TO %[1]s;
-	CREATE OR REPLACE FUNCTION healer_ddl.reserved_roles() RETURNS pg_catalog.name[] LANGUAGE sql STABLE
-	RETURN ARRAY[%[2]s]::pg_catalog.name[];
+	IF NOT pg_catalog.array_eq(healer_ddl.reserved_roles(), ARRAY[%[2]s]::pg_catalog.name[]) THEN
+		CREATE OR REPLACE FUNCTION healer_ddl.reserved_roles() RETURNS pg_catalog.name[] LANGUAGE sql STABLE
+		RETURN ARRAY[%[2]s]::pg_catalog.name[];
+	END IF;
 END IF;
 END`
 

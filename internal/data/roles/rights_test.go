@@ -6,6 +6,7 @@ import (
 	"healer/internal/data/migration/journal"
 	"healer/internal/data/migration/journal/journaltest"
 	"healer/internal/data/roles"
+	"healer/internal/installed"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/grants"
@@ -19,7 +20,7 @@ func TestStatementKeepsItsAuthorsBriefRights(t *testing.T) {
 		SET LOCAL ROLE app; CREATE TABLE invoice (id int PRIMARY KEY); CREATE ROLE tenant`}})}
 	l.Everywhere(`DO $$ BEGIN EXECUTE format('ALTER SUBSCRIPTION %I SET (password_required = false);
 		ALTER SUBSCRIPTION %1$I OWNER TO app', (SELECT subname FROM pg_subscription)); END $$`)
-	l.Everywhere(grants.Script("healer") + journal.Script("healer") + ";" + roles.Grant("healer", nil))
+	l.Everywhere(grants.Script("healer") + installed.Script("healer") + ";" + roles.Grant("healer", nil))
 	m := journaltest.Connect(l.Lab, "healer", journal.Settings{Record: true, Roles: true}, true)
 	l.roles = roles.Mesh{Servers: m.Servers, Copy: true}
 	l.follow("n1", 1, "n2")

@@ -10,6 +10,7 @@ import (
 	"healer/internal/data/migration/journal"
 	"healer/internal/data/migration/journal/journaltest"
 	"healer/internal/data/roles"
+	"healer/internal/installed"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/grants"
@@ -28,7 +29,7 @@ func newLab(t *testing.T) lab {
 			CREATE ROLE loader IN ROLE pg_execute_server_program; CREATE TABLE invoice (id int PRIMARY KEY); CREATE EXTENSION pg_stat_statements`},
 		Conf: map[string]string{"log_statement": "all", "shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "all"},
 	})}
-	l.Everywhere(grants.Script("healer") + journal.Script("healer") + ";" + roles.Grant("healer", []string{"mine"}))
+	l.Everywhere(grants.Script("healer") + installed.Script("healer") + ";" + roles.Grant("healer", []string{"mine"}))
 	m := journaltest.Connect(l.Lab, "healer", journal.Settings{Record: true, Roles: true}, false)
 	l.roles = roles.Mesh{Servers: m.Servers, Local: []string{"mine"}, Copy: true}
 	l.follow("n1", 1, "n2", "n3")
@@ -271,11 +272,12 @@ func TestDumpBringsNoOIDs(t *testing.T) {
 		t.Error("a loaded dump has the OIDs of its source")
 	}
 
-	l.Exec("n1", unrecorded+`CREATE OR REPLACE FUNCTION healer_ddl.followed() RETURNS jsonb LANGUAGE sql STABLE
+	l.Exec("n1", unrecorded+`COMMENT ON FUNCTION healer_ddl.version IS NULL;
+		CREATE OR REPLACE FUNCTION healer_ddl.followed() RETURNS jsonb LANGUAGE sql STABLE
 		AS $$SELECT '{"term": 1, "serial": 1, "ids": {"16385": "1:n1/16385"}}'::pg_catalog.jsonb$$`)
-	if !loaded("earlier", journal.Script("healer")+";"+remembers) {
+	if !loaded("earlier", installed.Script("healer")+";"+remembers) {
 		t.Error("an upgrade has adopted the OIDs in the dump of an earlier version")
 	}
-	l.Exec("n1", journal.Script("healer"))
+	l.Exec("n1", installed.Script("healer"))
 	l.expect("n1", remembers, "true")
 }

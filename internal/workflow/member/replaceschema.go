@@ -18,7 +18,7 @@ import (
 
 // dropAllSQL drops what a dump makes again. Extensions, publications and the schemas %s stay, because it may take a superuser to
 // make them. An object goes with the one that it is part of, so each is looked up again before it is dropped.
-const dropAllSQL = `SET LOCAL healer_ddl.depth = 1; SET LOCAL client_min_messages = warning; SET LOCAL search_path = ''; SET LOCAL session_replication_role = replica;
+const dropAllSQL = `SET LOCAL client_min_messages = warning; SET LOCAL search_path = ''; SET LOCAL session_replication_role = replica;
 SELECT set_config('healer.kept_schemas', %s, true);
 DO $$
 DECLARE

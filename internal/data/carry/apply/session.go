@@ -86,9 +86,11 @@ func sessionSettings() []db.Setting {
 
 // acquireSQL sets up the replication origin $1 for the session and selects its progress, or NULL if the
 // lock condition is false. The shared lock lets the session past a migration's gates: see healer_ddl.appliers.
+// It takes the first key that no client has locked.
 const acquireSQL = `SELECT CASE WHEN %s THEN pg_catalog.concat(pg_catalog.pg_replication_origin_session_setup($1),
 	coalesce(pg_catalog.pg_replication_origin_session_progress(false), '0/0')) END, pg_catalog.pg_replication_origin_oid($1),
-	pg_catalog.pg_try_advisory_lock_shared(pg_catalog.hashtext($1), pg_catalog.pg_backend_pid())`
+	(SELECT key FROM (SELECT pg_catalog.generate_series(pg_catalog.pg_backend_pid(), 2147483647)) keys(key)
+		WHERE pg_catalog.pg_try_advisory_lock_shared(pg_catalog.hashtext($1), key) LIMIT 1)`
 
 // acquire takes the lock and the replication origin, and reads the progress and the list of replication origins.
 func (s *Session) acquire(ctx context.Context) (err error) {

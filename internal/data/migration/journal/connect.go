@@ -10,6 +10,7 @@ import (
 
 	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
+	"healer/internal/installed"
 	"healer/internal/sql/db"
 	"healer/postgres"
 	"healer/topology"
@@ -47,6 +48,14 @@ func (m Mesh) Connect(ctx context.Context) (changed bool, _ error) {
 		return false, err
 	}
 	m.Settings.Record = m.Settings.Record && Recordable(m.Nodes)
+	mended, err := m.pass(ctx, nodes, states, m.mend)
+	if err == nil {
+		changed, err = m.connect(ctx, nodes, states)
+	}
+	return mended || changed, err
+}
+
+func (m Mesh) connect(ctx context.Context, nodes []topology.NodeState, states []State) (changed bool, err error) {
 	places := m.places(nodes, states)
 	m.Settings.Nodes = m.named(places, states)
 	m.Settings.Publications = m.publications(states)
@@ -209,14 +218,22 @@ func run(ctx context.Context, s *postgres.Server, calls []call) error {
 
 func install(n topology.NodeState, s State) ([]call, error) {
 	switch {
-	case s.Replaceable() && (s.Version < Version || s.Disabled):
-		return []call{{sql: script("current_user", source())}}, nil
+	case s.Replaceable() && (s.Version < installed.Version || len(s.Damage) > 0):
+		return []call{{sql: installed.OwnScript()}}, nil
 	case s.Installed():
 		return nil, nil
 	}
 	return nil, codes.New(CodeMissing).On(n.Name).
 		Remedyf("run the output of healer grants --readable on %s as a superuser", n.Name).
 		Errorf("the event triggers are not installed on %s, and Healer's role is not allowed to install them", n.Name)
+}
+
+// mend comes before all else, because a damaged installation may be unable to tell its settings and its place.
+func (m Mesh) mend(n topology.NodeState, s State) ([]call, error) {
+	if !m.Settings.Record || len(s.Damage) == 0 {
+		return nil, nil
+	}
+	return install(n, s)
 }
 
 func pin(_ topology.NodeState, s State) ([]call, error) {

@@ -34,7 +34,7 @@ func (m Mesh) Stop(ctx context.Context) (published bool, _ error) {
 // before that.
 func Remove(ctx context.Context, s *postgres.Server) error {
 	state, err := Read(ctx, s)
-	if err != nil || !state.Installed() {
+	if err != nil || !state.Installed() && len(state.Damage) == 0 {
 		return err
 	}
 	return run(ctx, s, []call{{sql: "SELECT healer_ddl.uninstall()"}})

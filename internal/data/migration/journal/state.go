@@ -1,10 +1,17 @@
 package journal
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/installed"
 	"healer/postgres"
 )
 
@@ -44,7 +51,8 @@ func (s Settings) equal(o Settings) bool {
 type State struct {
 	// Superuser is set if Healer's role can install the objects.
 	Superuser bool `json:"superuser"`
-	// Version is 0, and the remaining fields are empty, unless the objects are installed for Healer's role.
+	// Version is 0, and the remaining fields are empty, unless the objects are installed for Healer's role. If they
+	// are too damaged to tell, only Damage and Disabled are set.
 	Version  int      `json:"number"`
 	Settings Settings `json:"settings"`
 	// Place is the node's index, which determines the values that it gets from a new sequence. It is unique among the nodes.
@@ -66,7 +74,11 @@ type State struct {
 	CanOrder bool `json:"can_order"`
 	// Off is set, with Disabled, if a superuser has used the emergency switch of docs/privileges.md.
 	Off bool `json:"off"`
-	// Disabled is set if somebody has disabled or dropped one of the event triggers.
+	// Damage describes the objects that somebody has altered, dropped or added since the installation.
+	Damage []string `json:"-"`
+	// Hindrance describes a setting that keeps intact objects from their work.
+	Hindrance string `json:"hindrance"`
+	// Disabled is set with any of these, or if an event trigger of another version is disabled or dropped.
 	Disabled bool    `json:"disabled"`
 	Failure  Failure `json:"failure"`
 }
@@ -75,7 +87,21 @@ type State struct {
 func (s State) Installed() bool { return s.Version > 0 }
 
 // Replaceable reports whether an agent may install its own objects over whatever the node has.
-func (s State) Replaceable() bool { return s.Superuser && !s.Off && s.Version <= Version }
+func (s State) Replaceable() bool { return s.Superuser && !s.Off && s.Version <= installed.Version }
+
+// WhyDisabled explains Disabled.
+func (s State) WhyDisabled() string {
+	const shown = 3
+	switch {
+	case s.Off:
+		return "the triggers are disabled by the emergency switch"
+	case len(s.Damage) > shown:
+		return fmt.Sprintf("healer_ddl was altered (%s, and %d more)", strings.Join(s.Damage[:shown], ", "), len(s.Damage)-shown)
+	case len(s.Damage) > 0:
+		return "healer_ddl was altered (" + strings.Join(s.Damage, ", ") + ")"
+	}
+	return cmp.Or(s.Hindrance, "an event trigger _healer_ddl_... is disabled or dropped")
+}
 
 // Records reports whether the node's schema changes are recorded.
 func (s State) Records() bool { return s.Settings.Record && len(s.Subscriptions) > 0 && !s.Disabled }
@@ -90,6 +116,12 @@ const installedSQL = `SELECT jsonb_build_object('superuser', (SELECT rolsuper FR
 const stateSQL = `SELECT jsonb_build_object('number', CASE WHEN s ? 'revision' THEN 2 ELSE 1 END) || s
 	FROM healer_ddl.state() s`
 
+// isBroken reports whether a function has failed because of its code, or for lack of an object or a privilege.
+func isBroken(err error) bool {
+	pg, is := errors.AsType[*pgconn.PgError](err)
+	return is && slices.Contains([]string{"22", "42", "P0"}, pg.Code[:2])
+}
+
 // Read reads whether and how the DDL journal is installed on a node.
 func Read(ctx context.Context, s *postgres.Server) (State, error) {
 	var found struct {
@@ -100,6 +132,13 @@ func Read(ctx context.Context, s *postgres.Server) (State, error) {
 	if err == nil && found.Installed {
 		err = s.JSON(ctx, &found.State, stateSQL)
 	}
-	found.Disabled = found.Disabled || found.Off
+	broken := isBroken(err)
+	if found.Installed && (broken || found.Version == installed.Version) {
+		unread := s.JSON(ctx, &found.Damage, installed.DamageSQL())
+		if !broken || len(found.Damage) > 0 {
+			err = unread
+		}
+	}
+	found.Disabled = found.Disabled || found.Off || len(found.Damage) > 0 || found.Hindrance != ""
 	return found.State, err
 }

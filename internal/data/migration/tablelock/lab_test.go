@@ -15,6 +15,7 @@ import (
 	"healer/internal/data/migration/journal"
 	"healer/internal/data/migration/journal/journaltest"
 	"healer/internal/data/migration/tablelock"
+	"healer/internal/installed"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/grants"
@@ -50,7 +51,7 @@ func newLab(t *testing.T) lab {
 		Nodes: 3, Links: true, Schema: []string{tables},
 		Conf: map[string]string{"logical_decoding_work_mem": "64kB", "max_connections": "60"},
 	})}
-	l.Everywhere(grants.Script("healer") + journal.Script("healer"))
+	l.Everywhere(grants.Script("healer") + installed.Script("healer"))
 	l.Eventually("the links are known", func() error {
 		l.mesh = journaltest.Observe(l.Lab, "healer", journal.Settings{Record: true, Places: 10}, false)
 		if !(topology.Observation{Nodes: l.mesh.Nodes}).ProvidersKnown() {
@@ -105,8 +106,13 @@ type client struct {
 
 func (l lab) client(node string) *client {
 	l.Helper()
+	return l.login(node, "app")
+}
+
+func (l lab) login(node, role string) *client {
+	l.Helper()
 	c := &client{lab: l}
-	config, err := pgconn.ParseConfig(l.Mesh.Node(node).DSN() + " user=app")
+	config, err := pgconn.ParseConfig(l.Mesh.Node(node).DSN() + " user=" + role)
 	l.Must(err)
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { c.warnings.WriteString(n.Message + " " + n.Detail) }
 	c.conn, err = pgconn.ConnectConfig(l.Context(), config)

@@ -2,8 +2,8 @@
 //
 // The migration's event trigger makes a request and waits. An agent closes a gate in front of the table on each other
 // node, lets the rows in flight arrive, and answers. Each gate opens when its node has applied the migration. Requests
-// and gates are sessions and their locks, so nothing is left behind if anybody dies. The files 61 to 64 of the
-// journal's SQL have the servers' part.
+// and gates are sessions and their locks, so nothing is left behind if anybody dies. The folder lock of
+// package installed has the servers' part.
 package tablelock
 
 import (

@@ -14,8 +14,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"healer/internal/data/migration/journal"
 	"healer/internal/data/server/access"
+	"healer/internal/installed"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres"
@@ -31,7 +31,7 @@ func (l lab) guard() {
 	if l.pg.Major() < 17 {
 		l.Skip("login triggers need PostgreSQL 17")
 	}
-	l.admin(journal.Script("healer"))
+	l.admin(installed.Script("healer"))
 }
 
 // both runs a test without the login trigger and with it.

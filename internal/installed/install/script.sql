@@ -1,0 +1,85 @@
+DO $healer$
+-- Installs, upgrades or mends the schema healer_ddl. It changes only what differs, and joins the queue of no table's
+-- lock, so no client waits behind it.
+DECLARE
+	agent name := {{.Agent}};
+	digests_sql constant text := $digests$
+{{.Digests}}$digests$;
+	installed integer;
+	-- The digests from the end of the last installation of this version, the present ones, and those in both.
+	manifest jsonb;
+	digests jsonb;
+	intact jsonb;
+	name text;
+BEGIN
+SET LOCAL search_path = pg_catalog, pg_temp;
+SET LOCAL client_min_messages = warning;
+SET LOCAL check_function_bodies = off;
+SET LOCAL standard_conforming_strings = on;
+SET LOCAL jit = off;
+SET LOCAL healer.record_ddl = off;
+IF current_setting('server_version_num')::integer < 160000
+	OR EXISTS (SELECT FROM pg_extension WHERE extname IN ('spock', 'pglogical'))
+THEN
+	RETURN;
+ELSIF NOT (SELECT rolsuper FROM pg_roles WHERE rolname = current_user) THEN
+	RAISE WARNING 'the event triggers are not installed: that takes a superuser';
+	RETURN;
+ELSIF (SELECT NOT rolsuper FROM pg_namespace JOIN pg_roles r ON r.oid = nspowner WHERE nspname = 'healer_ddl') THEN
+	RAISE 'the schema healer_ddl belongs to a role that is no superuser: drop or rename it';
+END IF;
+
+-- One installation at a time.
+PERFORM FROM pg_namespace WHERE nspname = 'healer_ddl' FOR NO KEY UPDATE;
+SELECT substring(prosrc FROM $$'([0-9]{1,9})'$$) INTO installed FROM pg_proc WHERE oid = to_regproc('healer_ddl.version');
+IF installed > {{.Version}} THEN
+	RAISE WARNING 'the event triggers are left as they are, because a later version of Healer has installed them';
+	RETURN;
+END IF;
+manifest := coalesce(({{.Manifest}}), '{}');
+EXECUTE digests_sql INTO digests;
+SELECT coalesce(jsonb_object_agg(key, value), '{}') INTO intact FROM jsonb_each(digests) WHERE manifest -> key = value;
+
+IF intact = '{}' OR digests <> manifest THEN
+-- The event triggers must not fire for the installation itself. No other transaction sees them disabled.
+FOR name IN
+	SELECT evtname FROM pg_event_trigger JOIN pg_proc p ON p.oid = evtfoid
+	WHERE pronamespace = to_regnamespace('healer_ddl') AND evtevent <> 'login'
+LOOP
+	EXECUTE format('ALTER EVENT TRIGGER %I DISABLE', name);
+END LOOP;
+CREATE SCHEMA IF NOT EXISTS healer_ddl;
+-- A replacement cannot change the type of a result.
+IF intact = '{}' THEN
+	DROP FUNCTION IF EXISTS healer_ddl.appliers, healer_ddl.requesters, healer_ddl.note, healer_ddl.descend,
+		healer_ddl.end_filling, healer_ddl.note_filling;
+END IF;
+
+{{.Functions}}
+PERFORM healer_ddl.drop_relations(ARRAY(
+	SELECT substr(key, 10) FROM jsonb_object_keys(manifest) key WHERE key ~ '^relation ' AND NOT intact ? key));
+
+{{.Storage}}
+PERFORM healer_ddl.fit_event_triggers(intact);
+PERFORM healer_ddl.fit_tables(installed < {{.Version}});
+PERFORM healer_ddl.drop_leftovers(intact);
+PERFORM healer_ddl.protect_journal();
+END IF;
+
+PERFORM healer_ddl.fit_privileges(agent);
+FOR name IN
+	SELECT evtname FROM pg_event_trigger
+	WHERE starts_with(evtname, '_healer_ddl_') AND evtevent <> 'login' AND evtenabled <> 'A'
+LOOP
+	EXECUTE format('ALTER EVENT TRIGGER %I ENABLE ALWAYS', name);
+END LOOP;
+IF intact = '{}' OR healer_ddl.switched_off() THEN
+	COMMENT ON SCHEMA healer_ddl IS 'Replicates schema changes in order with the rows. healer uninstall removes it.';
+END IF;
+PERFORM healer_ddl.fit_login_trigger() FROM healer_ddl.login_state() s WHERE s -> 'wanted' <> s -> 'enabled';
+PERFORM healer_ddl.pin_triggers();
+EXECUTE digests_sql INTO digests;
+IF digests <> manifest THEN
+	EXECUTE format('COMMENT ON FUNCTION healer_ddl.version IS %L', jsonb_build_object('{{.Version}}', digests));
+END IF;
+END $healer$

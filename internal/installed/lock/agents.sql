@@ -1,0 +1,100 @@
+-- What the Go package tablelock calls to serve a migration's requests.
+
+-- The transactions that have made requests. Each holds or awaits a real lock of a replicated table.
+CREATE OR REPLACE FUNCTION healer_ddl.requesters() RETURNS TABLE (id xid, owner text, pid integer) LANGUAGE plpgsql AS $$
+BEGIN
+	RETURN QUERY WITH l AS MATERIALIZED (SELECT * FROM pg_locks
+		WHERE locktype IN ('advisory', 'transactionid') AND granted OR mode = 'ShareUpdateExclusiveLock')
+	SELECT x.transactionid, x.virtualtransaction, x.pid FROM l x
+	WHERE EXISTS (SELECT FROM l flag JOIN l held USING (virtualtransaction, database)
+		WHERE virtualtransaction = x.virtualtransaction AND healer_ddl.is_flag(flag.objid, 'requester')
+			AND flag.classid::text = x.transactionid::text
+			AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+			AND CASE WHEN held.relation IS NOT NULL THEN healer_ddl.is_replicated(held.relation) END);
+END $$;
+
+-- Lists them for the session that wake_agents() terminates, and keeps that out of the server's log.
+CREATE OR REPLACE FUNCTION healer_ddl.await_migrations() RETURNS jsonb LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+	SELECT set_config('log_min_messages', 'panic', false);
+	SELECT jsonb_agg(id::text) FROM healer_ddl.requesters()
+$$;
+
+-- Reports whether this session is the one that serves a transaction. If two begin at once, both may step back, and the
+-- transaction wakes the agents again.
+CREATE OR REPLACE FUNCTION healer_ddl.serves(migration oid) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+	IF pg_backend_pid() IN (SELECT pid FROM healer_ddl.agent_sessions(format('healer: lock %s ', migration))) THEN
+		RETURN true;
+	END IF;
+	PERFORM healer_ddl.raise_flag('server', migration::integer, true);
+	PERFORM pg_stat_clear_snapshot();
+	RETURN NOT EXISTS (SELECT FROM pg_locks JOIN healer_ddl.agent_sessions('') USING (pid)
+		WHERE classid = migration AND healer_ddl.is_flag(objid, 'server') AND pid <> pg_backend_pid());
+END $$;
+
+-- Gives a transaction an answer, and returns its state and its requests. It is NULL if another agent serves it.
+CREATE OR REPLACE FUNCTION healer_ddl.answer_migration(migration xid, answer text) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+DECLARE
+	next bigint := pg_snapshot_xmax(pg_current_snapshot())::text;
+	wide xid8 := (next + (migration::text::bigint - next)::bit(32)::integer)::text;
+	asked jsonb;
+BEGIN
+	IF NOT healer_ddl.serves(migration::text::oid) THEN
+		RETURN NULL;
+	END IF;
+	PERFORM set_config('application_name', left(format('healer: lock %s %s', migration, answer), 63), false);
+	WITH l AS MATERIALIZED (SELECT classid, objid, objid::bigint AS key, relation, mode FROM pg_locks
+		WHERE granted AND virtualtransaction = (SELECT owner FROM healer_ddl.requesters() WHERE id = migration))
+	SELECT jsonb_build_object('name', healer_ddl.migration_name(migration),
+		'attempt', (SELECT min(classid::bigint) FROM l WHERE healer_ddl.is_flag(objid, 'attempt')),
+		'tables', jsonb_agg(jsonb_build_object('id', classid::bigint, 'request', key & ~3, 'readable', key & 1 > 0, 'optional', key & 2 > 0) ORDER BY key))
+	INTO asked FROM l WHERE key & ~3 IN (SELECT key FROM l WHERE classid = 0)
+		AND classid IN (SELECT relation FROM l WHERE mode = 'ShareUpdateExclusiveLock');
+	-- The status is read last, or a commit could pass for the withdrawal of all requests.
+	RETURN asked || jsonb_build_object('status', pg_xact_status(wide));
+END $$;
+
+-- Has the next attempt of a migration lock these tables at its first DDL.
+CREATE OR REPLACE FUNCTION healer_ddl.note_contention(attempt bigint, tables oid[]) RETURNS void LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+	INSERT INTO healer_ddl.recent (relid, deed, content)
+	SELECT unnest(tables), 'contended', to_jsonb(attempt) EXCEPT SELECT relid, deed, content FROM healer_ddl.recent
+$$;
+
+-- Sends a record by which apply workers get their passes. A node whose progress is beyond the result has all earlier
+-- commits. To every other reader the record comes after nobody.
+CREATE OR REPLACE FUNCTION healer_ddl.send_passes() RETURNS pg_lsn LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+	SELECT healer_ddl.emit('{"kind": "columns", "after": {"node": "", "lsn": "0/0", "at": 0}, "passes": true}');
+	SELECT pg_current_wal_insert_lsn()
+$$;
+
+-- Opens some gates of a migration and seals others, and returns what an agent has to know of the node. An earlier
+-- release that is installed over this one leaves these functions, but would not take the gates.
+CREATE OR REPLACE FUNCTION healer_ddl.steer_gates(migration text, opened integer[], sealed integer[]) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+DECLARE
+	harmless integer[] := ARRAY(SELECT pid FROM healer_ddl.appliers() UNION SELECT pid FROM healer_ddl.agent_sessions('healer: gate'));
+BEGIN
+	PERFORM pg_cancel_backend(pid) FROM healer_ddl.agent_sessions('healer: gate ' || migration) WHERE pid = ANY (opened);
+	PERFORM healer_ddl.raise_flag('sealed', unnest(sealed), true);
+	RETURN jsonb_build_object(
+		'outdated', healer_ddl.switched_off()
+			OR (SELECT strpos(prosrc, 'take_gates') = 0 FROM pg_proc WHERE oid = 'healer_ddl.apply'::regproc),
+		'free', current_setting('max_connections')::integer
+			- (SELECT count(*) FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend'),
+		'fences', ARRAY(SELECT roname FROM pg_replication_origin WHERE starts_with(roname, 'healer:fence:')),
+		'healing', EXISTS (SELECT FROM pg_replication_origin
+			WHERE starts_with(roname, format('healer:link:%s:', current_database())) AND roname ~ ':(duplicate_key|schema_mismatch):[^:]*$'),
+		'progress', (SELECT jsonb_object_agg(external_id, remote_lsn) FROM pg_replication_origin_status WHERE external_id IS NOT NULL),
+		'working', ARRAY(SELECT roname FROM healer_ddl.appliers() JOIN pg_stat_get_activity(NULL) USING (pid)
+			JOIN pg_replication_origin ON hashtext(roname) = link
+			WHERE backend_xid IS NOT NULL AND coalesce(wait_event_type, '') NOT IN ('Lock', 'Activity', 'Client') AND application_name !~ '^healer: waiting'),
+		'gates', (SELECT jsonb_object_agg(pid, jsonb_build_object('closed', closed, 'users', ARRAY(
+				SELECT unnest(pg_blocking_pids(pid))
+				UNION SELECT coalesce(l.pid, 0) FROM healer_ddl.locks() l WHERE NOT closed AND relation = rel AND mode ~ '^(Access)?Exclusive'
+				EXCEPT SELECT unnest(harmless))))
+			FROM healer_ddl.gates() g WHERE g.migration = steer_gates.migration));
+END $$;

@@ -1,0 +1,119 @@
+-- The triggers that keep rows in order. They are internal, so no dump and no comparison of schemas has them.
+
+-- Whether clients choose the values of one of a table's unique keys, and so are likely to use them again.
+CREATE OR REPLACE FUNCTION healer_ddl.has_natural_key(rel oid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+	RETURN EXISTS (SELECT FROM pg_index WHERE indrelid = rel AND (indisunique OR indisexclusion) AND NOT EXISTS (
+		SELECT FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
+		WHERE attrelid = rel AND attnum = ANY (indkey[:indnkeyatts - 1])
+			AND (attidentity <> '' OR attgenerated = '' AND starts_with(adbin::text, '{FUNCEXPR'))));
+END $$;
+
+-- With a BEFORE UPDATE row trigger, PostgreSQL locks a row FOR UPDATE if a unique column is generated or assigned, even
+-- to its old value, as many ORMs do. Clients could then deadlock with the checks of foreign keys. A part of a table
+-- counts only with its parents, because only the table that a statement names fires its statement triggers.
+CREATE OR REPLACE FUNCTION healer_ddl.locks_too_much(rel oid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+	RETURN EXISTS (SELECT FROM pg_trigger WHERE tgrelid = rel AND rel = (SELECT confrelid FROM pg_constraint WHERE oid = tgconstraint))
+		AND EXISTS (SELECT FROM pg_index JOIN pg_attribute ON attrelid = rel AND attnum = ANY (indkey[:indnkeyatts - 1])
+			WHERE indrelid = rel AND indisunique AND indexprs IS NULL AND indpred IS NULL AND (NOT indisprimary OR attgenerated <> ''))
+		AND (SELECT bool_and(healer_ddl.locks_too_much(inhparent)) FROM pg_inherits WHERE inhrelid = rel) IS NOT FALSE;
+END $$;
+
+-- The functions of the triggers that a table should have, and of those that it has. A session keeps the plans that it
+-- made while pg_trigger was empty, and these would read all of it for each table.
+CREATE OR REPLACE FUNCTION healer_ddl.order_triggers(rel oid, ordered boolean, OUT wanted text[], OUT present text[])
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+	kind "char" := (SELECT relkind FROM pg_class WHERE oid = rel AND relnamespace <> 'healer_ddl'::regnamespace);
+	natural_key boolean;
+	by_statement boolean;
+BEGIN
+	-- One that somebody has disabled or renamed gets a suffix, so that it is replaced.
+	present := ARRAY(
+		SELECT proname || CASE WHEN tgname = '_healer_' || proname
+			AND tgenabled = CASE proname WHEN 'note_deletion' THEN 'R' ELSE 'O' END THEN '' ELSE ' altered' END
+		FROM pg_trigger, LATERAL (SELECT proname, pronamespace FROM pg_proc WHERE oid = tgfoid OFFSET 0) p
+		WHERE tgrelid = rel AND pronamespace = 'healer_ddl'::regnamespace AND proname ~ '^(order_|note_deletion)'
+		ORDER BY proname);
+	wanted := '{}';
+	IF ordered AND kind IN ('r', 'p') THEN
+		natural_key := healer_ddl.has_natural_key(rel);
+		by_statement := healer_ddl.locks_too_much(rel);
+		wanted := array_remove(ARRAY[
+			CASE WHEN kind = 'r' AND natural_key THEN 'note_deletion' END,
+			CASE WHEN kind = 'r' AND NOT by_statement THEN 'order_change' END,
+			CASE WHEN natural_key THEN 'order_insert' END,
+			CASE WHEN by_statement THEN 'order_statement' END], NULL);
+	END IF;
+END $$;
+
+-- The tables whose triggers are not as they should be. is_replicated() is too slow to ask about all.
+CREATE OR REPLACE FUNCTION healer_ddl.misordered(ordered boolean) RETURNS SETOF regclass LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+	WITH replicated(id) AS (SELECT DISTINCT coalesce(relid::oid, part)
+		FROM unnest(healer_ddl.replicated_tables()) part LEFT JOIN pg_partition_ancestors(part) ON true WHERE ordered)
+	SELECT id FROM replicated r
+		FULL JOIN (SELECT DISTINCT tgrelid FROM pg_trigger WHERE starts_with(tgname, '_healer_order_')) t(id) USING (id),
+		healer_ddl.order_triggers(id, r.id IS NOT NULL)
+	WHERE CASE WHEN wanted <> present THEN (healer_ddl.order_triggers(id, ordered AND healer_ddl.is_replicated(id))).wanted <> present END
+		AND NOT healer_ddl.switched_off()
+	ORDER BY id
+$$;
+
+-- A WHEN clause would cost more than the call that it saves, because PostgreSQL parses it for each statement.
+CREATE OR REPLACE FUNCTION healer_ddl.set_order_triggers(rel regclass, ordered boolean) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+	t record := healer_ddl.order_triggers(rel, ordered);
+	name text;
+BEGIN
+	FOR name IN SELECT unnest(t.present) EXCEPT SELECT unnest(t.wanted) LOOP
+		PERFORM healer_ddl.drop_triggers(rel, to_regproc('healer_ddl.' || split_part(name, ' ', 1)));
+	END LOOP;
+	FOR name IN SELECT unnest(t.wanted) EXCEPT SELECT unnest(t.present) LOOP
+		EXECUTE format('CREATE TRIGGER _healer_%1$s BEFORE ' || CASE name
+			WHEN 'order_insert' THEN 'INSERT ON %2$s'
+			WHEN 'order_statement' THEN 'UPDATE OR DELETE ON %2$s'
+			WHEN 'note_deletion' THEN 'DELETE ON %2$s FOR EACH ROW'
+			ELSE 'UPDATE OR DELETE ON %2$s FOR EACH ROW'
+			END || ' EXECUTE FUNCTION healer_ddl.%1$s()', name, rel);
+		UPDATE pg_trigger SET tgisinternal = true, tgenabled = CASE name WHEN 'note_deletion' THEN 'R' ELSE tgenabled END
+		WHERE tgrelid = rel AND tgname = ('_healer_' || name)::name;
+	END LOOP;
+END $$;
+
+-- Corrects the triggers of those of the tables that it can lock. Clients queue behind a lock that is waited for, so it
+-- waits only if it is patient, holds none yet, and meets no long transaction.
+CREATE OR REPLACE FUNCTION healer_ddl.order_tables(tables oid[], ordered boolean, patient boolean) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET lock_timeout = '150ms' SET deadlock_timeout = '50ms' SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+	t record;
+	waits boolean;
+	muted boolean := healer_ddl.begin_own();
+BEGIN
+	FOR t IN SELECT id::regclass, kept, present <@ wanted AS adds FROM unnest(tables) id,
+		coalesce(ordered AND healer_ddl.is_replicated(id)) kept, healer_ddl.order_triggers(id, kept)
+		WHERE wanted <> present AND NOT healer_ddl.switched_off()
+	LOOP
+		waits := patient AND NOT EXISTS (SELECT FROM pg_locks JOIN pg_stat_activity USING (pid)
+			WHERE relation = t.id AND xact_start < now() - interval '1 s' AND backend_type <> 'autovacuum worker'
+				AND NOT (t.adds AND mode IN ('AccessShareLock', 'RowShareLock')));
+		BEGIN
+			PERFORM healer_ddl.lock_here(t.id, concat_ws(' ', 'LOCK ONLY %s',
+				CASE WHEN t.adds THEN 'IN SHARE ROW EXCLUSIVE MODE' END, CASE WHEN NOT waits THEN 'NOWAIT' END));
+		EXCEPTION WHEN lock_not_available OR deadlock_detected OR undefined_table THEN
+			CONTINUE;
+		END;
+		patient := false;
+		PERFORM healer_ddl.set_order_triggers(t.id, t.kept);
+	END LOOP;
+	PERFORM healer_ddl.end_own(muted);
+END $$;
+
+-- For the tables that a migration has just made or altered. Agents see to those that it leaves out.
+CREATE OR REPLACE FUNCTION healer_ddl.order_migrated(tables oid[]) RETURNS void LANGUAGE sql AS $$
+	SELECT healer_ddl.order_tables(ARRAY(SELECT DISTINCT coalesce(relid::oid, id)
+		FROM unnest(array_remove(tables, NULL)) id LEFT JOIN pg_partition_ancestors(id) ON true), true, false)
+	WHERE healer_ddl.settings() ? 'origins'
+$$;
