@@ -275,7 +275,7 @@ lint: ## Check style, mistakes, and which package may import which
 
 # Programs are built on these names: what they find in the release has to stay.
 .PHONY: api-check
-api-check: ## Compare the exported Go names with those of a release: RELEASE=0.6
+api-check: ## Compare the exported Go names with those of a release: RELEASE=0.7
 	@dir=$$(mktemp -d)
 	trap 'rm -rf "$$dir"' EXIT
 	# As in make build, so that the packages which a release shares with the working tree are compiled already.
@@ -309,7 +309,7 @@ test-dist: ## Make the release of the last commit twice, in two directories, and
 	deploy/package/test-dist.sh $(ARCHS)
 
 .PHONY: test-upgrade
-test-upgrade: postgres ## Upgrade a cluster one agent at a time and lose a node at each step: FROM=0.6, ARGS="-only primary"
+test-upgrade: postgres ## Upgrade a cluster one agent at a time and lose a node at each step: FROM=0.7, ARGS="-only primary"
 	deploy/package/test-upgrade.sh "$(FROM)" $(ARGS)
 
 .PHONY: test-deb

@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 # version changes, and no line of their code.
 renewed=(github.com/jackc/pglogrepl)
 
-commit=$(tools/releases.sh "${1:?a release, such as 0.6, or a commit}")
+commit=$(tools/releases.sh "${1:?a release, such as 0.7, or a commit}")
 commit=$(git rev-parse --verify --quiet "$commit^{commit}") || {
 	echo "this clone has no release or commit $1: see docs/upgrades.md, or git fetch --unshallow" >&2
 	exit 1

@@ -1,8 +1,8 @@
 # The image of an agent: one static program, and nothing else that could run.
 #
-#	docker build -f deploy/container/Dockerfile -t healer:v0.7.0 .
+#	docker build -f deploy/container/Dockerfile -t healer:v0.8.0 .
 #	docker run --read-only --tmpfs /tmp -e HEALER_NODE=n1 --network host \
-#	  -v /etc/healer:/etc/healer:ro -v healer:/var/lib/healer healer:v0.7.0
+#	  -v /etc/healer:/etc/healer:ro -v healer:/var/lib/healer healer:v0.8.0
 
 FROM --platform=$BUILDPLATFORM golang:1.26-bookworm AS build
 WORKDIR /src

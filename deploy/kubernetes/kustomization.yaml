@@ -11,4 +11,4 @@ resources:
   - network.yaml
 images:
   - name: healer
-    newTag: v0.7.0 # yours, and newName where it is
+    newTag: v0.8.0 # yours, and newName where it is

@@ -8,7 +8,7 @@ cd "$(dirname "$0")/../.."
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-tools/release-source.sh "${1:?the release or commit to upgrade from, such as 0.6}" "$work/src"
+tools/release-source.sh "${1:?the release or commit to upgrade from, such as 0.7}" "$work/src"
 from=$(git rev-parse "$(tools/releases.sh "$1")^{commit}")
 shift
 if ! grep -rqw ddl_triggers "$work/src/config"; then
