@@ -30,6 +30,8 @@ TEST_TIMEOUT  ?= 30m
 CROWDED       := healer/internal/(clustertest|lab/attack)
 # Packages that test the servers of the lab, or build the program to kill it.
 SERVERS_ONLY  := healer/internal/lab/(attack|localpg)
+# The installed SQL and the table lock run inside clients' transactions, so CI leaves out none of their tests.
+INSTALLED     := ./internal/installed ./internal/data/migration/tablelock
 # How often a test that fails is run again; never by default. REPEATED is where such tests are listed.
 RERUN    ?=
 REPEATED := bin/repeated
@@ -160,9 +162,16 @@ test-guarantees: ## Run each test that docs/guarantee-tests.md names, once; none
 		grep -q '"Action":"pass".*"Test":"'$$name'"' bin/guarantees.json || fail "$$name, which was skipped"
 	done
 
+.PHONY: test-installed
+test-installed: ## Run all tests of the installed SQL and the table lock, except those of make test-guarantees
+	@unset HEALER_TEST_PART
+	$(MAKE) -s test-all PKG="$(INSTALLED)" ARGS='-skip="$(GUARANTEE_PATTERN)" $(ARGS)'
+
 .PHONY: test-others
-test-others: ## Run make test-all without the tests of make test-guarantees
-	@$(MAKE) -s test-all ARGS='-skip="$(GUARANTEE_PATTERN)" $(ARGS)'
+test-others: ## Run make test-all without the tests of make test-guarantees and make test-installed
+	@installed=$$(go list $(INSTALLED))
+	others=$$(go list $(PKG) | grep -vxF "$$installed" | xargs)
+	$(MAKE) -s test-all PKG="$$others" ARGS='-skip="$(GUARANTEE_PATTERN)" $(ARGS)'
 
 .PHONY: test-times
 test-times: ## Run make test, and list what has failed and what takes longest: ARGS=-run=. for all tests
@@ -186,6 +195,9 @@ test-console: ## Run the console in headless Chromium (Debian: apt-get install c
 OLDER_MAJORS := 16 17
 FAR_MAJOR    := 17
 OLDER_TESTS  := ^(TestEveryChange|TestTablesThatTakeOnlyInserts|TestPreparedTransactionsOfTheGap|TestPartitionsThroughTheirRoot|TestLeastPrivilegedRoleHeals|TestEngine|TestMixedMajorsHealWhicheverIsLost)$$
+# The exhaustive tests of INSTALLED that run there too. They need a run of their own, because -run turns on all that
+# it matches.
+OLDER_EXHAUSTIVE := ^(TestWritersWaitAsOnOneServer|TestNoLockOutlivesItsAgentOrItsOrigin|TestEmergencySwitch)$$
 
 .PHONY: test-majors
 test-majors: postgres ## Run what depends on the version on PostgreSQL 16 and 17 too
@@ -193,6 +205,9 @@ test-majors: postgres ## Run what depends on the version on PostgreSQL 16 and 17
 		echo "PostgreSQL $$major"
 		export HEALER_TEST_FAR=$$([[ $$major != $(FAR_MAJOR) ]] || echo 1)
 		HEALER_TEST_PG=$$major $(call gotest,./internal/data/carry/replay ./internal/clustertest ./postgres/native) -p $(TEST_JOBS) -run='$(OLDER_TESTS)'
+		unset HEALER_TEST_FAR
+		HEALER_TEST_PG=$$major $(call gotest,$(INSTALLED)) -p $(TEST_JOBS)
+		HEALER_TEST_PG=$$major $(call gotest,$(INSTALLED)) -p $(TEST_JOBS) -run='$(OLDER_EXHAUSTIVE)'
 	done
 
 # The tests make the servers and the mesh themselves, in directories of their own.
