@@ -19,9 +19,12 @@ import (
 // writeEvery is the client's pace.
 const writeEvery = 20 * time.Millisecond
 
+// appRoles begins a schema that belongs to the application.
+const appRoles = `create role app login; create role healer login; alter database app owner to app; set role app;`
+
 // The table visit has no key, so a transaction that is applied twice shows there.
 const (
-	appSchema = `create role app login; create role healer login; alter database app owner to app; set role app;
+	appSchema = appRoles + `
 		create table counter (id int primary key, n int not null); insert into counter values (1, 0);
 		create table entry (id bigserial primary key, attempt int not null, n int not null);
 		create table visit (attempt int); alter table visit replica identity full; reset role`
@@ -51,11 +54,16 @@ const (
 
 // client is an application that finds the primary as libpq does, and remembers what was acknowledged.
 type client struct {
+	ledger
+
 	dsn        string
 	migrations int
+}
 
+// ledger has what a client saw acknowledged.
+type ledger struct {
 	mu sync.Mutex
-	// attempts are the acknowledged writes, and counts the value that each gave the counter.
+	// attempts are the acknowledged writes, and counts the value that each gave its counter.
 	attempts, counts []int
 }
 
@@ -91,9 +99,7 @@ func (c *client) write(ctx context.Context) error {
 			return errors.Join(fmt.Errorf("write %d set the counter to %d, although %d had been acknowledged", attempt, n, last), conn.Close(ctx))
 		default:
 			last = n
-			c.mu.Lock()
-			c.attempts, c.counts = append(c.attempts, attempt), append(c.counts, n)
-			c.mu.Unlock()
+			c.note(attempt, n)
 		}
 	}
 	if conn != nil {
@@ -108,18 +114,24 @@ func interrupted(err error) bool {
 	return !answered || strings.HasPrefix(pg.Code, "57P") || pg.Code == "25006"
 }
 
-func (c *client) acknowledged() (attempts, counts []int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Clone(c.attempts), slices.Clone(c.counts)
+func (l *ledger) note(attempt, count int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.attempts, l.counts = append(l.attempts, attempt), append(l.counts, count)
+}
+
+func (l *ledger) acknowledged() (attempts, counts []int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.attempts), slices.Clone(l.counts)
 }
 
 // progress returns the condition that some more writes have been acknowledged than by now.
-func (c *client) progress() func(context.Context) error {
+func (l *ledger) progress() func(context.Context) error {
 	const more = 5
-	before, _ := c.acknowledged()
+	before, _ := l.acknowledged()
 	return func(context.Context) error {
-		if now, _ := c.acknowledged(); len(now) < len(before)+more {
+		if now, _ := l.acknowledged(); len(now) < len(before)+more {
 			return errors.New("the client's writes are not acknowledged")
 		}
 		return nil

@@ -21,6 +21,8 @@ type cluster struct {
 
 	opts options
 	out  io.Writer
+	// triggers has the grants that each node got last.
+	triggers map[string]grants
 }
 
 // part is one kind of cluster, with the way in which it is upgraded.
@@ -33,6 +35,7 @@ func parts() []part {
 	return []part{
 		{"mesh", `create table item (id bigint primary key, round int not null, n int not null)`, "", (*cluster).upgradeMesh},
 		{"primary", appSchema, primarySettings, (*cluster).upgradePrimary},
+		{"writers", parcelSchema, writersSettings, (*cluster).upgradeWriters},
 	}
 }
 

@@ -2,8 +2,9 @@
 // at a time, and kills a node at each step: with every mixture of versions, the survivors
 // must be healed and the node must rejoin. At the end one agent is downgraded again.
 //
-// It does so with two clusters. In "mesh" all nodes take writes. In "primary" one does, with
+// It does so with three clusters. In "mesh" all nodes take writes. In "primary" one does, with
 // quorum commit and event triggers, and nothing that a client had acknowledged may be lost.
+// In "writers" no node is killed: clients write and migrate on all, and must notice nothing.
 //
 //	go run ./internal/bench/upgrade -old /tmp/old/healer -new bin/healer
 package main
@@ -51,7 +52,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags.StringVar(&o.new, "new", "", "the program that they are upgraded to")
 	flags.StringVar(&o.keep, "keep", "", "keep data and logs of the agents in this directory")
 	flags.DurationVar(&o.limit, "limit", 2*time.Minute, "how long each wait may take")
-	only := flags.String("only", "", "upgrade only this cluster: mesh or primary")
+	only := flags.String("only", "mesh,primary,writers", "the clusters to upgrade")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -62,9 +63,13 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		}
 		*p = abs
 	}
-	chosen := slices.DeleteFunc(parts(), func(p part) bool { return *only != "" && p.name != *only })
-	if len(chosen) == 0 {
-		return fmt.Errorf("-only %q: use mesh or primary", *only)
+	var chosen []part
+	for name := range strings.SplitSeq(*only, ",") {
+		i := slices.IndexFunc(parts(), func(p part) bool { return p.name == name })
+		if i < 0 {
+			return fmt.Errorf("-only %q: use mesh, primary or writers, or several with commas", *only)
+		}
+		chosen = append(chosen, parts()[i])
 	}
 	for _, p := range chosen {
 		if err := p.run(ctx, o, out); err != nil {

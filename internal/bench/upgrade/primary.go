@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
-	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -24,14 +22,6 @@ type primaryCluster struct {
 	*cluster
 
 	client *client
-	// triggers has the grants that each node got last.
-	triggers map[string]grants
-}
-
-// grants is what `healer grants` of one build prints.
-type grants struct {
-	build build
-	sql   string
 }
 
 // move is one change of the primary. It names no node, because the agents choose the successor.
@@ -61,9 +51,12 @@ func moves() []move {
 
 // upgradePrimary goes through the moves.
 func (c *cluster) upgradePrimary(ctx context.Context) error {
-	p := &primaryCluster{cluster: c, client: newClient(c.Mesh), triggers: map[string]grants{}}
-	if err := p.start(ctx); err != nil {
+	p := &primaryCluster{cluster: c, client: newClient(c.Mesh)}
+	if err := p.startOld(ctx); err != nil {
 		return fmt.Errorf("starting the old agents: %w", err)
+	}
+	if _, err := p.settle(ctx); err != nil {
+		return fmt.Errorf("waiting for the old agents: %w", err)
 	}
 	ctx, stop := context.WithCancel(ctx)
 	var writing sync.WaitGroup
@@ -76,44 +69,6 @@ func (c *cluster) upgradePrimary(ctx context.Context) error {
 	stop()
 	writing.Wait()
 	return errors.Join(anomaly, err)
-}
-
-func (p *primaryCluster) start(ctx context.Context) error {
-	file := p.File().With(func(a localcluster.Address) localcluster.Address {
-		a.DSN += " user=healer"
-		return a
-	})
-	if err := file.Write(p.Path()); err != nil {
-		return err
-	}
-	if err := p.grant(ctx, older, p.Mesh.Names()); err != nil {
-		return err
-	}
-	for _, node := range p.Mesh.Names() {
-		if err := p.set(node, older); err != nil {
-			return err
-		}
-	}
-	_, err := p.settle(ctx)
-	return err
-}
-
-// grant runs a build's grants as a superuser, which installs that build's event triggers.
-func (p *primaryCluster) grant(ctx context.Context, b build, nodes []string) error {
-	for _, node := range nodes {
-		sql, err := exec.CommandContext(ctx, p.opts.program(b), "grants", "--config", p.Path()).CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("healer grants of the %s build: %w: %s", b, err, sql)
-		}
-		limited, cancel := context.WithTimeout(ctx, p.opts.limit)
-		_, err = p.Mesh.Node(node).Exec(limited, string(sql))
-		cancel()
-		if err != nil {
-			return fmt.Errorf("running the grants of the %s build: %w", b, err)
-		}
-		p.triggers[node] = grants{b, string(sql)}
-	}
-	return nil
 }
 
 func (p *primaryCluster) moveAll(ctx context.Context) error {
@@ -242,26 +197,17 @@ func (p *primaryCluster) settle(ctx context.Context) (primary string, err error)
 // it is the primary.
 func (p *primaryCluster) configured(ctx context.Context, primary string) error {
 	for _, s := range p.Mesh.Nodes() {
-		version, err := localpg.Value[string](ctx, s, `select healer_ddl.version() where healer_ddl.active()
-			and (select count(*) from pg_stat_replication where sync_state = 'quorum' and application_name !~ '^healer_receiver_') = 2`)
-		if err != nil {
-			return fmt.Errorf("%s does not both record and wait for a quorum: %w", s.Name(), err)
+		if err := p.records(ctx, s); err != nil {
+			return err
 		}
-		if given := p.triggers[s.Name()]; !regexp.MustCompile(`version\(\) .*\b` + version + `\b`).MatchString(given.sql) {
-			return fmt.Errorf("%s has the event triggers %s, which are not those of the %s build", s.Name(), version, given.build)
+		_, err := localpg.Value[bool](ctx, s, `select true from pg_stat_replication
+			where sync_state = 'quorum' and application_name !~ '^healer_receiver_' having count(*) = 2`)
+		if err != nil {
+			return fmt.Errorf("%s does not wait for a quorum: %w", s.Name(), err)
 		}
 		if is := writable(ctx, s); is != (s.Name() == primary) {
 			return fmt.Errorf("the primary is %s, but %s takes writes: %t", primary, s.Name(), is)
 		}
 	}
 	return nil
-}
-
-// builds says what each node runs.
-func (p *primaryCluster) builds() string {
-	var agents, triggers []build
-	for _, node := range p.Mesh.Names() {
-		agents, triggers = append(agents, p.buildOf(node)), append(triggers, p.triggers[node].build)
-	}
-	return fmt.Sprintf("agents %s, triggers %s", agents, triggers)
 }
