@@ -20,7 +20,7 @@ import (
 // Version is that of the objects which Script installs. Raise it with each change to their code.
 const Version = 4
 
-//go:embed */*.sql
+//go:embed install base record apply lock order roles login setup
 var files embed.FS
 
 func read(name string) string {
