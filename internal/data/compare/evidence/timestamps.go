@@ -16,7 +16,8 @@ import (
 // leaves a catalog row whose xmin is that transaction or, after further DDL, a later one.
 const (
 	// A rewrite gives the table and all its indexes new files, so even the oldest of their pg_class rows is no older than the
-	// rewrite. A table whose relfilenode still equals its OID was never rewritten.
+	// rewrite. A table whose relfilenode still equals its OID was never rewritten. pg_repack swaps the files after it
+	// has copied the rows, so the same holds for it, except that it skips invalid indexes.
 	rewrite = iota
 	// pg_restore builds the indexes after it has loaded the rows.
 	restore
@@ -30,7 +31,8 @@ const floorsSQL = `SELECT DISTINCT ON (c.oid, f.kind) c.oid, f.kind, f.x,
 	coalesce((extract(epoch FROM pg_xact_commit_timestamp(f.x)) * 1000000 - 946684800000000)::bigint, 0)
 FROM pg_class c, LATERAL (
 	SELECT 0, o.xmin FROM pg_class o
-	WHERE c.relfilenode <> c.oid AND o.oid = ANY (c.oid || ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = c.oid))
+	WHERE c.relfilenode <> c.oid
+		AND o.oid = ANY (c.oid || ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = c.oid AND indisvalid))
 	UNION ALL SELECT 1, xmin FROM pg_index WHERE indrelid = c.oid
 	UNION ALL SELECT 2, xmin FROM pg_subscription_rel WHERE srrelid IN (c.oid, pg_partition_root(c.oid)::oid)
 ) AS f(kind, x)
