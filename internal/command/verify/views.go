@@ -31,6 +31,7 @@ const (
 // reader's rights. So one of a role with fewer rights, unless that is among the trusted ones, $1, is read only if it has none, and
 // if that role has a replicated table, through which it could do the same.
 const viewsSQL = `SELECT coalesce(jsonb_agg(jsonb_build_object('schema', n.nspname, 'name', c.relname, 'sql', format('%I.%I', n.nspname, c.relname),
+	'id', jsonb_build_object('c', c.tableoid::bigint, 'o', c.oid::bigint),
 	'populated', c.relispopulated, 'safe', c.relowner NOT IN (` + owner.PlainSQL + `)
 		OR c.relowner IN (SELECT t.relowner FROM pg_subscription_rel r JOIN pg_class t ON t.oid = r.srrelid)
 		AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND num_nonnulls(indexprs, indpred) > 0)
@@ -43,11 +44,12 @@ FROM (SELECT * FROM %s LIMIT %d) v`
 
 // view is a materialized view on one node.
 type view struct {
-	Schema    string `json:"schema"`
-	Name      string `json:"name"`
-	SQL       string `json:"sql"`
-	Populated bool   `json:"populated"`
-	Safe      bool   `json:"safe"`
+	ID        catalog.ID `json:"id"`
+	Schema    string     `json:"schema"`
+	Name      string     `json:"name"`
+	SQL       string     `json:"sql"`
+	Populated bool       `json:"populated"`
+	Safe      bool       `json:"safe"`
 
 	node string
 	// rows is viewRows+1 if there are more, and hash is empty then. unread is why both are unknown.
@@ -96,6 +98,11 @@ func (m *comparison) readViews(ctx context.Context, node string) (all []view, _ 
 		return nil, err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	// If the schema cannot be read, as during a refresh, a needless note is better than none on the other views.
+	if now, err := catalog.Read(ctx, conn, nil); err == nil {
+		tied := now.Without(m.Config.Schema.Local).Tied
+		all = slices.DeleteFunc(all, func(v view) bool { return tied[v.ID] })
+	}
 	if err := db.Configure(ctx, conn, append(db.TextSettings(), db.Set("statement_timeout", strconv.FormatInt(viewTimeout.Milliseconds(), 10)),
 		db.Set("lock_timeout", "1s"), db.Set("max_parallel_workers_per_gather", "0"), db.Set("jit", "off"), db.Set("default_transaction_read_only", "on"))); err != nil {
 		return nil, err

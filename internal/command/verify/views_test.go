@@ -16,6 +16,8 @@ func TestMaterializedViews(t *testing.T) {
 		CREATE MATERIALIZED VIEW shuffled AS SELECT generate_series(1, 99) ORDER BY random(); CREATE MATERIALIZED VIEW unused AS SELECT 1 WITH NO DATA;
 		CREATE ROLE guest; CREATE MATERIALIZED VIEW guests AS SELECT 1; ALTER MATERIALIZED VIEW guests OWNER TO guest`)
 	l.Exec("n1", `INSERT INTO orders VALUES (1); REFRESH MATERIALIZED VIEW "Turn over"; REFRESH MATERIALIZED VIEW late`)
+	l.Everywhere(pgtest.Repack + `CREATE VIEW repack.port AS SELECT inet_server_port();
+		CREATE MATERIALIZED VIEW staying AS TABLE repack.port`)
 	verify := func(words ...string) {
 		t.Helper()
 		said, err := exec.CommandContext(t.Context(), "healer", "verify", "--config", pgtest.Unattended(t, l.Mesh).Path()).CombinedOutput()
@@ -26,7 +28,7 @@ func TestMaterializedViews(t *testing.T) {
 		}
 	}
 	verify(`REFRESH MATERIALIZED VIEW public."Turn over"`, "public.late has different rows (n1: 1 row; n2: not populated)",
-		"public.guests was not compared", "!shuffled", "!unused")
+		"public.guests was not compared", "!shuffled", "!unused", "!staying")
 	l.Exec("n2", `REFRESH MATERIALIZED VIEW "Turn over"; REFRESH MATERIALIZED VIEW late`)
 	verify("!view_stale")
 }

@@ -25,11 +25,12 @@ func (t *tailAttempt) awaitMigration(ctx context.Context, statements []journal.R
 		if err != nil {
 			return err
 		}
-		schemas[node], err = catalog.Read(ctx, conn, nil)
+		now, err := catalog.Read(ctx, conn, nil)
 		postgres.Hangup(conn)
 		if err != nil {
 			return codes.New(postgres.CodeLocked).On(node).Transient().Errorf("read the schema: %w", err)
 		}
+		schemas[node] = now.Without(nil)
 	}
 	for _, d := range ddl.Differences(schemas) {
 		at := slices.IndexFunc(statements, func(r journal.Record) bool { return explains(r, d) })

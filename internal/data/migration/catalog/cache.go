@@ -24,6 +24,7 @@ type stamps struct {
 type reading struct {
 	// whole is the complete snapshot, including the objects that Without removes.
 	whole *Snapshot
+	ties  ties
 	stamps
 }
 

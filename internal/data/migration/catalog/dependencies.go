@@ -9,6 +9,7 @@ import (
 
 // The OIDs of system catalogs, which are the same on every server.
 const (
+	classOfTypes     = 1247
 	classOfRelations = 1259
 	classOfSequences = 2224
 	classOfDefaults  = 2604

@@ -188,8 +188,7 @@ WHERE a.attgenerated = '' AND c.relkind IN ('r', 'p') AND c.relnamespace IN ` + 
 }
 
 // partQueries select the remaining parts of relations. They omit constraints and triggers that the server adds by itself, and the
-// temporary ones of Healer and pg_repack. pg_repack's trigger writes to a table that exists only on its own node, so copying it
-// to another node would make every write there fail.
+// temporary ones of Healer.
 func partQueries(stale selection) []string {
 	of := func(class, oid string) string { return ident(class, oid) + ident("pg_class", "c.oid") }
 	visible := " c.relnamespace IN " + userSchemas + " AND" + stale("c.oid")
@@ -218,7 +217,7 @@ WHERE` + visible + ` AND NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = 
 	sum(h.inhparent::bigint) FROM pg_inherits h JOIN pg_class c ON c.oid = h.inhrelid WHERE NOT c.relispartition AND` + visible + " GROUP BY c.oid",
 		"SELECT " + of("pg_trigger", "t.oid") + "'trigger', t.tgname, pg_get_triggerdef(t.oid), " + shape("to_jsonb(t) - '{oid,tgname,tgenabled}'::text[]") + firing("t.tgenabled") +
 			" FROM pg_trigger t JOIN pg_class c ON c.oid = t.tgrelid WHERE NOT t.tgisinternal AND t.tgparentid = 0 AND NOT starts_with(t.tgname, 'healer_skip_copy_')" +
-			" AND t.tgname !~ '^" + FillHelper + "' AND t.tgname NOT IN ('repack_trigger', 'z_repack_trigger') AND" + visible + " ORDER BY t.tgname",
+			" AND t.tgname !~ '^" + FillHelper + "' AND" + visible + " ORDER BY t.tgname",
 		"SELECT " + of("pg_policy", "p.oid") + `'policy', p.polname, concat('AS ', CASE WHEN p.polpermissive THEN 'PERMISSIVE' ELSE 'RESTRICTIVE' END,
 	' FOR ', CASE p.polcmd WHEN 'r' THEN 'SELECT' WHEN 'a' THEN 'INSERT' WHEN 'w' THEN 'UPDATE' WHEN 'd' THEN 'DELETE' ELSE 'ALL' END,
 	' TO ', (SELECT string_agg(CASE r WHEN 0 THEN 'PUBLIC' ELSE r::regrole::text END, ', ' ORDER BY pg_get_userbyid(r)) FROM unnest(p.polroles) r),

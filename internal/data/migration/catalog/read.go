@@ -61,7 +61,8 @@ func read(ctx context.Context, conn *pgconn.PgConn, earlier *Snapshot) (*Snapsho
 	kept, stale := last.keep(s.read.stamps)
 	// The pg_get_*def functions see the current catalogs, not the transaction's snapshot. So read the schema's hash again
 	// afterwards, to detect concurrent DDL.
-	queries := slices.Concat([]string{commentsQuery, dependenciesQuery}, objectQueries(stale))
+	queries := []string{commentsQuery, dependenciesQuery, rootsQuery, unreplicatedQuery}
+	queries = append(queries, objectQueries(stale)...)
 	got, err = selected(ctx, conn, append(queries, "COMMIT", localSettings()+"SELECT "+Sign())...)
 	if err != nil {
 		return nil, err
@@ -69,9 +70,11 @@ func read(ctx context.Context, conn *pgconn.PgConn, earlier *Snapshot) (*Snapsho
 	if s.Sign != string(got[len(queries)].Rows[0][0]) {
 		return nil, ErrBusy
 	}
-	s.Objects = append(p.objects(got[2:len(queries)]), kept...)
+	s.Objects = append(p.objects(got[4:len(queries)]), kept...)
 	s.link()
-	p.graph(s, got[1].Rows).addNeeds()
+	g := p.graph(s, got[1].Rows)
+	g.addNeeds()
+	s.read.ties = g.ties(p.ids(got[2].Rows), p.ids(got[3].Rows))
 	p.addComments(s, got[0].Rows)
 	return s, p.err
 }

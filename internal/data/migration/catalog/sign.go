@@ -52,7 +52,9 @@ func Sign() string {
 	for _, c := range hashedCatalogs() {
 		parts = append(parts, "(SELECT sum("+c[1]+") FROM "+c[0]+" WHERE "+c[2]+")")
 	}
-	return "md5(ROW(" + strings.Join(parts, ", ") + ")::text)"
+	// Such a table ceases to stay on its node when it is published. Without any, the hash is that of earlier releases.
+	unreplicated := "(SELECT sum(" + shape("oid") + ") FROM (" + unreplicatedQuery + ") u)"
+	return "md5(concat(ROW(" + strings.Join(parts, ", ") + "), " + unreplicated + "))"
 }
 
 // Activity returns an SQL expression for the number of catalog rows written, according to the cumulative statistics. Its cost

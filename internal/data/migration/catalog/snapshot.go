@@ -19,6 +19,9 @@ type Snapshot struct {
 	Objects []*Object `json:"objects"`
 	// DefaultGrantees are the roles that ALTER DEFAULT PRIVILEGES names; "" is PUBLIC.
 	DefaultGrantees []string `json:"default_grantees,omitempty"`
+	// Tied has the objects that Without has left out although no pattern names them. An earlier snapshot may have them,
+	// and they must not pass for dropped.
+	Tied map[ID]bool `json:"-"`
 
 	// read is nil unless the snapshot was read from a server.
 	read *reading
@@ -90,26 +93,6 @@ func (s *Snapshot) link() {
 		}
 	}
 	add(ID{}, nil)
-}
-
-// Without returns the snapshot without the objects that match a pattern, their children, and the sequences owned by their
-// columns.
-func (s *Snapshot) Without(patterns []string) *Snapshot {
-	if len(patterns) == 0 {
-		return s
-	}
-	local := map[ID]bool{}
-	for _, o := range s.Objects {
-		local[o.ID] = local[o.Parent] || o.isNamed(patterns)
-	}
-	for _, o := range s.Objects {
-		if o.Kind == OwnedBy && slices.ContainsFunc(o.Needs, func(id ID) bool { return local[id] }) {
-			local[o.Parent] = true
-		}
-	}
-	out := s.With(slices.DeleteFunc(slices.Clone(s.Objects), func(o *Object) bool { return local[o.ID] }))
-	out.read = s.read
-	return out
 }
 
 // isNamed reports whether a pattern matches the object's path. An index also matches as schema.index, and a function without its

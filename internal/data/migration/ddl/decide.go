@@ -93,6 +93,8 @@ func (p *planner) decideDropped(m *match) {
 	switch {
 	case up != nil && up.want == nil && up.action != remove:
 		m.problem = up.problem
+	case p.tied[m.was.ID] && (up == nil || up.action != remove):
+		// The origin still has it.
 	case m.had == nil, up != nil && up.action == remove && !m.is(catalog.Table, catalog.Column):
 		m.action = remove
 	case m.is(catalog.Index, catalog.Constraint) && m.had.ID != m.have.ID && (p.differs(m.had, m.have, p.ofHad, p.ofHave) || p.needsAnother(m)):

@@ -79,7 +79,9 @@ func narrow(a, b Side) (narrowA, narrowB Side, restA, restB []*catalog.Object) {
 				rest[i] = append(rest[i], span.objects...)
 			}
 		}
-		schemas[i] = &catalog.Snapshot{Database: s.Database, Major: s.Major, DefaultGrantees: s.DefaultGrantees, Objects: kept[i]}
+		schemas[i] = &catalog.Snapshot{
+			Database: s.Database, Major: s.Major, DefaultGrantees: s.DefaultGrantees, Tied: s.Tied, Objects: kept[i],
+		}
 	}
 	return Side{schemas[0], schemas[1], a.Leads}, Side{schemas[2], schemas[3], b.Leads}, rest[1], rest[3]
 }

@@ -36,6 +36,8 @@ type planner struct {
 	*matching
 	// targetSchema is the target's current schema.
 	targetSchema *catalog.Snapshot
+	// tied is Snapshot.Tied of the origin's current schema.
+	tied map[catalog.ID]bool
 	// originLeads and targetLeads are Side.Leads.
 	originLeads, targetLeads bool
 	// invalid has the target's indexes whose build has not finished.
@@ -65,6 +67,9 @@ func decided(origin, target Side, byName bool) *planner {
 		matching: matchAll(origin, target, byName), targetSchema: target.Now, originLeads: origin.Leads, targetLeads: target.Leads,
 		below: map[*match][]*match{}, dependents: map[*match][]*match{}, partitions: map[*match][]*match{},
 		early: map[*match]bool{}, displaced: map[*match]bool{}, ready: map[*match]bool{}, types: map[nameSlot]bool{},
+	}
+	if !p.origin.byName {
+		p.tied = origin.Now.Tied
 	}
 	p.invalid = slices.DeleteFunc(slices.Clone(target.Now.Objects), func(o *catalog.Object) bool { return !isInvalidIndex(o) })
 	p.connect(origin.Now)

@@ -199,14 +199,3 @@ func TestRowsOfAnExtensionWaitForApproval(t *testing.T) {
 	k.approved = true
 	must(0, saving.Finish(t.Context(), node.PgConn))(t)
 }
-
-// pg_repack puts it on a table while it copies that.
-func TestTriggerOfRepackIsNoChange(t *testing.T) {
-	pgtest.Exhaustive(t)
-	node := open(t, pgtest.Server(t, localpg.ServerOptions{}), "b", schema)
-	was := node.read()
-	node.run("CREATE TRIGGER repack_trigger BEFORE UPDATE ON users FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()")
-	if ddl.Changed(ddl.Side{Was: was, Now: node.read()}) {
-		t.Error("it would be carried")
-	}
-}
