@@ -45,9 +45,10 @@ type column struct {
 	Max int64
 }
 
-// ofApplication is an SQL condition that excludes temporary relations, and the sequences in which Healer's event triggers keep
-// per-node state.
-const ofApplication = `relpersistence <> 't' AND nspname <> '` + schema.JournalSchema + `'`
+// ofApplication is an SQL condition that excludes temporary relations, and the sequences in which Healer's event
+// triggers and pg_repack keep per-node state.
+const ofApplication = `relpersistence <> 't' AND nspname <> '` + schema.JournalSchema + `'
+	AND relnamespace NOT IN ` + schema.RepackSchema
 
 // catalogSQL selects every sequence with the columns that it fills. These are found in pg_depend: serial and identity columns own
 // their sequence, and the default of a column or domain depends on the sequence that it calls.

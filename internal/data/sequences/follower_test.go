@@ -244,6 +244,7 @@ func (p pair) distant(server *localpg.Server) {
 func (p pair) obstacles(weak pair) {
 	p.run("n1", "public", "CREATE ROLE weak LOGIN; ALTER ROLE weak SET default_transaction_read_only = on")
 	p.both("CREATE SEQUENCE s; CREATE SEQUENCE denied; CREATE SEQUENCE locked; GRANT SELECT, UPDATE ON s, locked TO weak")
+	p.both("CREATE TABLE t ();" + pgtest.Repack + pgtest.Repacking("t")) // the sequence of its log is no obstacle
 	p.run("n1", "public", draw(10)+"; SELECT setval('locked', 10)")
 	f := sequences.NewFollower("n2", weak.servers, true)
 	must(p.T, f.Watch(p.Context(), "n1"))

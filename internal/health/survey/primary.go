@@ -24,7 +24,8 @@ SELECT jsonb_build_object('grants', ARRAY(
 			(format('GRANT USAGE ON SCHEMA %s TO %I', relnamespace::regnamespace, current_user), has_schema_privilege(relnamespace, 'USAGE')),
 			(format('GRANT SELECT, UPDATE ON SEQUENCE %s.%I TO %I', relnamespace::regnamespace, relname, current_user),
 				has_sequence_privilege(seqrelid, 'SELECT') AND has_sequence_privilege(seqrelid, 'UPDATE'))) g(sql, granted)
-			WHERE relpersistence <> 't' AND relnamespace::regnamespace::text <> '` + schema.JournalSchema + `' AND NOT granted ORDER BY 1),
+			WHERE relpersistence <> 't' AND relnamespace::regnamespace::text <> '` + schema.JournalSchema + `'
+				AND relnamespace NOT IN ` + schema.RepackSchema + ` AND NOT granted ORDER BY 1),
 	'no_alter_system', $1 AND current_setting('allow_alter_system', true) = 'off',
 	'databases', ARRAY(SELECT quote_ident(datname) FROM pg_database d
 		WHERE $1 AND datallowconn AND NOT datistemplate AND datname NOT IN (current_database(), 'postgres')

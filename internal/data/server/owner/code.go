@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/sql/db"
+	"healer/internal/sql/schema"
 )
 
 // Code is a function, operator or rule that another role controls, and that PostgreSQL would run with Healer's privileges when
@@ -31,6 +32,11 @@ const journalTriggersSQL = `SELECT g.oid FROM pg_trigger g JOIN pg_class c ON c.
 	JOIN pg_proc p ON p.oid = g.tgfoid AND p.pronamespace = c.relnamespace JOIN pg_roles r ON r.oid = p.proowner
 	WHERE c.relnamespace = to_regnamespace('healer_ddl') AND c.relname = 'journal' AND r.rolsuper AND g.tgqual IS NULL`
 
+// repackTriggersSQL selects the triggers of pg_repack. Their function does not run with the rights of whoever writes.
+const repackTriggersSQL = `SELECT g.oid FROM pg_trigger g
+	JOIN pg_proc p ON p.oid = g.tgfoid JOIN pg_roles r ON r.oid = p.proowner
+	WHERE p.pronamespace IN ` + schema.RepackSchema + ` AND p.prosecdef AND r.rolsuper AND g.tgqual IS NULL`
+
 // CodeSQL selects, as JSON, the Code of the roles that PlainSQL selects. It locks no table.
 //
 // A role's code is a function or operator that it owns, a rule, or its call of another role's function that can do more than
@@ -46,7 +52,7 @@ const CodeSQL = `WITH RECURSIVE plain AS (` + PlainSQL + `
 	UNION ALL SELECT 'pg_class'::regclass::oid, partrelid, partrelid, 0, partexprs::text FROM pg_partitioned_table
 	UNION ALL SELECT tableoid, oid, stxrelid, 0, stxexprs::text FROM pg_statistic_ext
 	UNION ALL SELECT tableoid, oid, tgrelid, 0, concat(':funcid ', tgfoid, ' ', tgqual) FROM pg_trigger WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal
-		AND oid NOT IN (` + journalTriggersSQL + `)
+		AND oid NOT IN (` + journalTriggersSQL + `) AND oid NOT IN (` + repackTriggersSQL + `)
 ), used AS (
 	SELECT x.class, x.id, coalesce(c.relowner, t.typowner) AS caller, starts_with(m[1], ':opno') AS operator, split_part(m[1], ' ', 2)::oid AS callee
 	FROM expression x LEFT JOIN pg_class c ON c.oid = x.rel LEFT JOIN pg_type t ON t.oid = x.typ, regexp_matches(x.tree, ':(?:funcid|opfuncid|opno) [0-9]+', 'g') m
