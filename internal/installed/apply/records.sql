@@ -1,26 +1,34 @@
 -- On the other nodes a trigger on the journal carries out each record, in the transaction that has the rows around it.
 
--- Whether a table has the columns as the statement has left them on its author. It is true if the record names no table.
+-- Whether a table has the columns as the statement has left them on its author.
+-- It is true if the record names no table.
 CREATE OR REPLACE FUNCTION healer_ddl.has_outcome(r jsonb) RETURNS boolean LANGUAGE sql STABLE AS $$
 	SELECT NOT r ? 'table' OR coalesce(healer_ddl.columns_of(to_regclass(r ->> 'table')) @> (r -> 'columns'), false)
 $$;
 
--- Empties a table that is about to be logged, and to get the author's rows. Those that replication once brought may be stale, and the
--- author has their present state. Those that this node's clients wrote may exist nowhere else, so they stop the link.
+-- Empties a table that is about to be logged, and to get the author's rows. Those that replication once brought may be
+-- stale, and the author has their present state. Those that this node's clients wrote may exist nowhere else, so they
+-- stop the link.
 CREATE OR REPLACE FUNCTION healer_ddl.clear_unlogged(rel regclass, role text) RETURNS void LANGUAGE plpgsql STRICT AS $$
 BEGIN
 	PERFORM healer_ddl.run(role, format('LOCK ONLY %s', rel));
-	IF EXISTS (SELECT FROM healer_ddl.run_as_owner(rel, format($sql$SELECT '' FROM ONLY %s t
-		WHERE coalesce((pg_xact_commit_timestamp_origin(t.xmin)).roident = 0, age(t.xmin) > 0) LIMIT 1$sql$, rel), true))
+	IF EXISTS (
+		SELECT FROM healer_ddl.run_as_owner(rel, format(
+			$sql$SELECT '' FROM ONLY %s t
+				WHERE coalesce((pg_xact_commit_timestamp_origin(t.xmin)).roident = 0, age(t.xmin) > 0) LIMIT 1$sql$,
+			rel), true))
 	THEN
-		RAISE integrity_constraint_violation USING MESSAGE = format('%s has rows that were written on this node, and SET LOGGED would replace them', rel);
+		RAISE integrity_constraint_violation USING
+			MESSAGE = format('%s has rows that were written on this node, and SET LOGGED would replace them', rel);
 	END IF;
 	PERFORM healer_ddl.run_as_owner(rel, format('DELETE FROM ONLY %s', rel), false);
 END $$;
 
--- Empties a table that the primary has just made unlogged, as it would be on a standby. Its rows here would go stale, and could violate
--- a constraint that the primary adds later. They are mere copies only if the table is replicated and no other node takes writes.
-CREATE OR REPLACE FUNCTION healer_ddl.forget_unlogged(rel regclass, role text) RETURNS void LANGUAGE plpgsql STRICT AS $$
+-- Empties a table that the primary has just made unlogged, as it would be on a standby. Its rows here would go stale,
+-- and could violate a constraint that the primary adds later. They are mere copies only if the table is replicated and
+-- no other node takes writes.
+CREATE OR REPLACE FUNCTION healer_ddl.forget_unlogged(rel regclass, role text) RETURNS void
+LANGUAGE plpgsql STRICT AS $$
 BEGIN
 	PERFORM healer_ddl.run_as_owner(rel, format('DELETE FROM ONLY %s', rel), false) FROM pg_class
 	WHERE oid = rel AND relkind = 'r' AND relpersistence = 'u' AND pg_has_role(role, relowner, 'USAGE')
@@ -36,11 +44,13 @@ EXCEPTION WHEN insufficient_privilege THEN
 	RETURN true;
 END $$;
 
--- Runs the statement of a record, and reports whether it has. A node may have the change already, because somebody has made it there
--- too, or may lack an object that only the author had. That is passed over unless rows depend on it; the agents compare the outcome.
--- So is what a superuser's stand-in may not do.
--- PostgreSQL cancels an autovacuum that holds the lock only after deadlock_timeout, so that is the shorter one.
-CREATE OR REPLACE FUNCTION healer_ddl.apply_statement(r jsonb) RETURNS boolean LANGUAGE plpgsql SET lock_timeout = '250ms' SET deadlock_timeout = '100ms' AS $$
+-- Runs the statement of a record, and reports whether it has. A node may have the change already, because somebody has
+-- made it there too, or may lack an object that only the author had. That is passed over unless rows depend on it; the
+-- agents compare the outcome. So is what a superuser's stand-in may not do. PostgreSQL cancels an autovacuum that holds
+-- the lock only after deadlock_timeout, so that is the shorter one.
+CREATE OR REPLACE FUNCTION healer_ddl.apply_statement(r jsonb) RETURNS boolean
+LANGUAGE plpgsql
+SET lock_timeout = '250ms' SET deadlock_timeout = '100ms' AS $$
 DECLARE
 	sql text := r ->> 'sql';
 	rel regclass := to_regclass(r ->> 'table');
@@ -53,15 +63,19 @@ BEGIN
 		-- it would need temporary tables
 		sql := regexp_replace(sql, '\mconcurrently\M', '', 'i');
 	END IF;
-	IF r ? 'table' AND r ? 'converted' AND NOT healer_ddl.columns_of(to_regclass(r ->> 'table')) @> (r -> 'converted') THEN
+	IF r ? 'table' AND r ? 'converted' AND NOT healer_ddl.columns_of(to_regclass(r ->> 'table')) @> (r -> 'converted')
+	THEN
 		IF healer_ddl.has_outcome(r) THEN
 			-- its values would be converted twice
 			RETURN false;
 		END IF;
-		RAISE datatype_mismatch USING MESSAGE = format('%s does not have the columns that the statement converts: %s', r ->> 'table', r -> 'converted');
+		RAISE datatype_mismatch USING
+			MESSAGE = format('%s does not have the columns that the statement converts: %s',
+				r ->> 'table', r -> 'converted');
 	END IF;
-	-- Clients queue behind a statement that waits for a lock, so it waits in short turns. In the end the worker lets go of all its locks.
-	-- It does so at once if the statement was half done: DDL that is rolled back and repeated can make this node's WAL undecodable.
+	-- Clients queue behind a statement that waits for a lock, so it waits in short turns. In the end the worker lets go
+	-- of all its locks. It does so at once if the statement was half done: DDL that is rolled back and repeated can
+	-- make this node's WAL undecodable.
 	FOR attempt IN 1..20 LOOP
 		BEGIN
 			PERFORM healer_ddl.backfill(r) WHERE unfilled;
@@ -99,31 +113,41 @@ BEGIN
 					-- it needs temporary tables, which the role may not make here
 					sql := regexp_replace(sql, '\mconcurrently\M', '', 'i');
 				ELSIF delegated AND healer_ddl.has_outcome(r) THEN
-					RAISE WARNING 'healer: a schema change of a superuser is passed over: %', SQLERRM USING DETAIL = left(sql, 1000);
+					RAISE WARNING 'healer: a schema change of a superuser is passed over: %', SQLERRM
+						USING DETAIL = left(sql, 1000);
 					RETURN false;
 				ELSE
 					RAISE;
 				END IF;
-			WHEN duplicate_table OR duplicate_column OR duplicate_object OR duplicate_function OR duplicate_schema OR invalid_table_definition
-				OR undefined_table OR undefined_column OR undefined_object OR undefined_function OR invalid_schema_name THEN
-				IF NOT healer_ddl.has_outcome(r) OR SQLSTATE = '42704' AND healer_ddl.lacks_role(r, SQLERRM) AND NOT delegated THEN
+			WHEN duplicate_table OR duplicate_column OR duplicate_object OR duplicate_function OR duplicate_schema
+				OR invalid_table_definition
+				OR undefined_table OR undefined_column OR undefined_object OR undefined_function OR invalid_schema_name
+			THEN
+				IF NOT healer_ddl.has_outcome(r)
+					OR SQLSTATE = '42704' AND healer_ddl.lacks_role(r, SQLERRM) AND NOT delegated
+				THEN
 					RAISE;
 				END IF;
-				RAISE WARNING 'healer: a schema change of another node is passed over: %', SQLERRM USING DETAIL = left(sql, 1000);
+				RAISE WARNING 'healer: a schema change of another node is passed over: %', SQLERRM
+					USING DETAIL = left(sql, 1000);
 				RETURN false;
 		END;
 	END LOOP;
 END $$;
 
--- The statement may have called functions of its role. Nothing of these may run later, with the rights of the subscription's owner.
+-- The statement may have called functions of its role.
+-- Nothing of these may run later, with the rights of the subscription's owner.
 CREATE OR REPLACE FUNCTION healer_ddl.clean_session() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
 	PERFORM set_config('search_path', 'pg_catalog, pg_temp', false);
 	IF EXISTS (SELECT FROM pg_cursors WHERE is_holdable) THEN
-		RAISE insufficient_privilege USING MESSAGE = 'the statement has left a cursor, which would be read with other rights';
+		RAISE insufficient_privilege USING
+			MESSAGE = 'the statement has left a cursor, which would be read with other rights';
 	END IF;
 	IF pg_my_temp_schema() <> 0 AND EXISTS (
-		SELECT FROM pg_type WHERE typnamespace = pg_my_temp_schema() AND typowner <> to_regrole(quote_ident(session_user))) THEN
+		SELECT FROM pg_type
+		WHERE typnamespace = pg_my_temp_schema() AND typowner <> to_regrole(quote_ident(session_user)))
+	THEN
 		DISCARD TEMP;
 	END IF;
 END $$;
@@ -137,7 +161,8 @@ $$;
 CREATE OR REPLACE FUNCTION healer_ddl.refuse_deferred(before numeric) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
 	IF healer_ddl.deferred_writes() <> before THEN
-		RAISE insufficient_privilege USING MESSAGE = 'it writes to a table with a deferrable trigger, which would run with other rights';
+		RAISE insufficient_privilege USING
+			MESSAGE = 'it writes to a table with a deferrable trigger, which would run with other rights';
 	END IF;
 END $$;
 
@@ -150,7 +175,9 @@ DECLARE
 	written jsonb := CASE WHEN r ->> 'script' = 'begin' THEN healer_ddl.writes() END;
 BEGIN
 	IF r -> 'version' <> '1' THEN
-		RAISE feature_not_supported USING MESSAGE = 'it was recorded by a newer Healer: upgrade this node''s agent, or run the SQL of healer grants --readable here';
+		RAISE feature_not_supported USING
+			MESSAGE = 'it was recorded by a newer Healer: '
+				'upgrade this node''s agent, or run the SQL of healer grants --readable here';
 	ELSIF r ->> 'kind' = 'columns' THEN
 		PERFORM healer_ddl.take_columns(r);
 		RETURN false;
@@ -166,17 +193,26 @@ BEGIN
 		INSERT INTO healer_ddl.staged VALUES (r -> 'rows');
 		RETURN false;
 	ELSIF NOT healer_ddl.may_become(r ->> 'role', session_user) THEN
-		RAISE insufficient_privilege USING MESSAGE = format('the role %I does not exist, or the owner of the subscription cannot SET ROLE to it', r ->> 'role');
+		RAISE insufficient_privilege USING
+			MESSAGE = format('the role %I does not exist, or the owner of the subscription cannot SET ROLE to it',
+				r ->> 'role');
 	END IF;
 	IF r ->> 'kind' = 'statement' THEN
 		ran := healer_ddl.apply_statement(r);
 		PERFORM healer_ddl.mute_written(written) WHERE ran;
 		PERFORM healer_ddl.drop_triggers(tgrelid, tgfoid) FROM healer_ddl.triggers_of('healer_ddl.drop_change')
 		WHERE r ->> 'script' = 'end';
-		PERFORM healer_ddl.compare_as_text(rel) FROM to_regclass(coalesce(r ->> 'identified', r ->> 'table')) rel WHERE rel IS NOT NULL;
-		PERFORM healer_ddl.replicate(c.oid) FROM jsonb_array_elements_text(r -> 'new') name JOIN pg_class c ON c.oid = to_regclass(name)
-		WHERE pg_has_role(r ->> 'role', c.relowner, 'USAGE') OR c.oid IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e');
-		PERFORM healer_ddl.order_migrated(to_regclass(r ->> 'table') || ARRAY(SELECT to_regclass(jsonb_array_elements_text(r -> 'new'))));
+		PERFORM healer_ddl.compare_as_text(rel)
+		FROM to_regclass(coalesce(r ->> 'identified', r ->> 'table')) rel
+		WHERE rel IS NOT NULL;
+		PERFORM healer_ddl.replicate(c.oid)
+		FROM jsonb_array_elements_text(r -> 'new') name
+		JOIN pg_class c ON c.oid = to_regclass(name)
+		WHERE pg_has_role(r ->> 'role', c.relowner, 'USAGE')
+			OR c.oid IN (
+				SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e');
+		PERFORM healer_ddl.order_migrated(
+			to_regclass(r ->> 'table') || ARRAY(SELECT to_regclass(jsonb_array_elements_text(r -> 'new'))));
 	ELSIF r ->> 'kind' = 'values' THEN
 		PERFORM healer_ddl.take_rows(r);
 	ELSIF r ->> 'kind' = 'missing' THEN
@@ -191,9 +227,9 @@ BEGIN
 	RETURN ran;
 END $$;
 
--- A transaction may use a value that it has added to an enum of its own, but only if neither statement ran in a subtransaction, as
--- all do whose errors are handled. This runs such a statement outside of one, and reports whether it has. It leaves those to
--- apply_record() that this node has to refuse or to pass over.
+-- A transaction may use a value that it has added to an enum of its own, but only if neither statement ran in a
+-- subtransaction, as all do whose errors are handled. This runs such a statement outside of one, and reports whether it
+-- has. It leaves those to apply_record() that this node has to refuse or to pass over.
 CREATE OR REPLACE FUNCTION healer_ddl.apply_enum(r jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
 	sql text := r ->> 'sql';
@@ -203,21 +239,30 @@ DECLARE
 	loans text;
 BEGIN
 	IF sql ~* '^(create\s+type\M.*\mas\s+enum|alter\s+type\M.*\madd\s+value)\M' IS NOT TRUE OR r -> 'version' <> '1'
-		OR NOT healer_ddl.may_become(r ->> 'role', session_user) OR healer_ddl.forgets_origin(current_setting('server_version_num')::integer) AND healer_ddl.in_worker()
+		OR NOT healer_ddl.may_become(r ->> 'role', session_user)
+		OR healer_ddl.forgets_origin(current_setting('server_version_num')::integer) AND healer_ddl.in_worker()
 	THEN
 		RETURN false;
 	END IF;
-	parts := parse_ident(healer_ddl.name_after(regexp_replace(sql, '("[^"]*")|\s*(\.)\s*', '\1\2', 'g'), '^\w+\s+type\s*'), false);
-	schemas := CASE WHEN cardinality(parts) = 1 THEN healer_ddl.path_of(r) ELSE ARRAY(SELECT oid FROM pg_namespace WHERE nspname = parts[cardinality(parts) - 1]::name) END;
-	IF schemas = '{}' OR (sql ~* '^create') = EXISTS (SELECT FROM pg_type
-		WHERE typname = parts[cardinality(parts)]::name AND typnamespace = ANY (CASE WHEN sql ~* '^create' THEN schemas[:1] ELSE schemas END))
+	parts := parse_ident(
+		healer_ddl.name_after(regexp_replace(sql, '("[^"]*")|\s*(\.)\s*', '\1\2', 'g'), '^\w+\s+type\s*'), false);
+	schemas := CASE
+		WHEN cardinality(parts) = 1 THEN healer_ddl.path_of(r)
+		ELSE ARRAY(SELECT oid FROM pg_namespace WHERE nspname = parts[cardinality(parts) - 1]::name)
+	END;
+	IF schemas = '{}' OR (sql ~* '^create') = EXISTS (
+		SELECT FROM pg_type
+		WHERE typname = parts[cardinality(parts)]::name
+			AND typnamespace = ANY (CASE WHEN sql ~* '^create' THEN schemas[:1] ELSE schemas END))
 	THEN
 		RETURN false;
 	END IF;
 	deferred := healer_ddl.deferred_writes();
 	PERFORM healer_ddl.end_filling();
 	loans := healer_ddl.lend_rights(r);
-	PERFORM healer_ddl.run(r ->> 'role', regexp_replace(sql, '^(alter(?:"[^"]*"|[^"''$])*\madd\s+value)\M(?!\s+if\M)', '\1 IF NOT EXISTS ', 'i'), r -> 'settings');
+	PERFORM healer_ddl.run(r ->> 'role',
+		regexp_replace(sql, '^(alter(?:"[^"]*"|[^"''$])*\madd\s+value)\M(?!\s+if\M)', '\1 IF NOT EXISTS ', 'i'),
+		r -> 'settings');
 	PERFORM healer_ddl.refuse_deferred(deferred), healer_ddl.clean_session();
 	EXECUTE loans;
 	RETURN true;
@@ -225,15 +270,19 @@ END $$;
 
 -- A record's id and an SQLSTATE in one number, as the Go type Failure reads it.
 CREATE OR REPLACE FUNCTION healer_ddl.failure_of(record uuid, code text) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
-	SELECT (('x' || left(record::text, 8))::bit(32)::bigint << 30) + sum((ascii(substr(code, i + 1)) - 48)::bigint << (6 * i))::bigint FROM generate_series(0, 4) i
+	SELECT (('x' || left(record::text, 8))::bit(32)::bigint << 30)
+		+ sum((ascii(substr(code, i + 1)) - 48)::bigint << (6 * i))::bigint
+	FROM generate_series(0, 4) i
 $$;
 
 -- Tells the agents why a link stands still. Only a sequence keeps a value through the rollback.
 CREATE OR REPLACE FUNCTION healer_ddl.note_failure(record uuid, code text) RETURNS void LANGUAGE sql AS $$
-	SELECT setval('healer_ddl.failure', healer_ddl.failure_of(record, code)) WHERE NOT current_setting('transaction_read_only')::boolean
+	SELECT setval('healer_ddl.failure', healer_ddl.failure_of(record, code))
+	WHERE NOT current_setting('transaction_read_only')::boolean
 $$;
 
--- Notes the first record of a transaction after which the provider may have ended the connection, by the timeout that this node has.
+-- Notes the first record of a transaction after which the provider may have ended the connection, by the timeout that
+-- this node has.
 CREATE OR REPLACE FUNCTION healer_ddl.note_if_overdue(record uuid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	began bigint := extract(epoch FROM transaction_timestamp()) * 1000000;
@@ -245,17 +294,19 @@ BEGIN
 	END IF;
 END $$;
 
--- Whether the apply workers of a release lose their replication origin at an error that is caught. Agents then switch the recording off,
--- but records may be on their way already.
+-- Whether the apply workers of a release lose their replication origin at an error that is caught. Agents then switch
+-- the recording off, but records may be on their way already.
 CREATE OR REPLACE FUNCTION healer_ddl.forgets_origin(version integer) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
 	SELECT version BETWEEN 160005 AND 160008 OR version BETWEEN 170000 AND 170004
 $$;
 
--- The name of the application tells agents and operators that the worker is at work, however long that takes. A worker answers no
--- keepalive meanwhile. If it meets a slow record for the second time, it has lost its connection over it and would do so for ever, so it
--- leaves the transaction to an agent.
-CREATE OR REPLACE FUNCTION healer_ddl.apply() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET application_name = 'healer: schema change' AS $$
+-- The name of the application tells agents and operators that the worker is at work, however long that takes. A worker
+-- answers no keepalive meanwhile. If it meets a slow record for the second time, it has lost its connection over it and
+-- would do so for ever, so it leaves the transaction to an agent.
+CREATE OR REPLACE FUNCTION healer_ddl.apply() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on
+SET application_name = 'healer: schema change' AS $$
 DECLARE
 	detail text;
 	muted boolean;
@@ -279,9 +330,14 @@ BEGIN
 	END IF;
 	BEGIN
 		IF healer_ddl.forgets_origin(current_setting('server_version_num')::integer) AND healer_ddl.in_worker() THEN
-			RAISE SQLSTATE 'HL001' USING MESSAGE = 'an apply worker of this release of PostgreSQL could duplicate rows afterwards, so a Healer agent has to apply it';
-		ELSIF (SELECT last_value FROM healer_ddl.failure) = healer_ddl.failure_of(NEW.id, 'HL001') AND healer_ddl.in_worker() THEN
-			RAISE SQLSTATE 'HL001' USING MESSAGE = 'it takes longer than wal_sender_timeout allows, so a Healer agent has to apply it';
+			RAISE SQLSTATE 'HL001' USING
+				MESSAGE = 'an apply worker of this release of PostgreSQL could duplicate rows afterwards, '
+					'so a Healer agent has to apply it';
+		ELSIF (SELECT last_value FROM healer_ddl.failure) = healer_ddl.failure_of(NEW.id, 'HL001')
+			AND healer_ddl.in_worker()
+		THEN
+			RAISE SQLSTATE 'HL001' USING
+				MESSAGE = 'it takes longer than wal_sender_timeout allows, so a Healer agent has to apply it';
 		END IF;
 		-- what the application's event triggers did on the origin arrives by itself
 		muted := healer_ddl.mute_event_triggers();
@@ -291,13 +347,17 @@ BEGIN
 	EXCEPTION WHEN OTHERS THEN
 		GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
 		PERFORM healer_ddl.note_failure(NEW.id, SQLSTATE);
-		RAISE USING ERRCODE = SQLSTATE, SCHEMA = 'healer_ddl', TABLE = 'journal', MESSAGE = 'healer: a schema change of another node cannot be made: ' || SQLERRM,
-			DETAIL = concat_ws(' ', nullif(detail, ''), 'The change:', left(coalesce(NEW.record ->> 'sql', (NEW.record - 'rows')::text), 1000)),
+		RAISE USING ERRCODE = SQLSTATE, SCHEMA = 'healer_ddl', TABLE = 'journal',
+			MESSAGE = 'healer: a schema change of another node cannot be made: ' || SQLERRM,
+			DETAIL = concat_ws(' ', nullif(detail, ''), 'The change:',
+				left(coalesce(NEW.record ->> 'sql', (NEW.record - 'rows')::text), 1000)),
 			HINT = format('It is tried again. To do without it on this node: SELECT healer_ddl.skip(%L)', NEW.id);
 	END;
 	RETURN NULL;
 END $$;
 
-CREATE OR REPLACE FUNCTION healer_ddl.skip(record uuid) RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.skip(record uuid) RETURNS void
+LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
 	INSERT INTO healer_ddl.skipped VALUES (record) ON CONFLICT DO NOTHING
 $$;

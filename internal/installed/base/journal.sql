@@ -6,8 +6,11 @@ CREATE OR REPLACE FUNCTION healer_ddl.subscriptions() RETURNS TABLE (id oid, own
 	WHERE r.srrelid = 'healer_ddl.journal'::regclass
 $$;
 
--- The triggers never scan these tables, and find their own rows by ctid. A scan would make serializable transactions conflict.
-CREATE OR REPLACE FUNCTION healer_ddl.emit(record jsonb) RETURNS uuid LANGUAGE plpgsql SET enable_seqscan = off SET enable_tidscan = on AS $$
+-- The triggers never scan these tables, and find their own rows by ctid.
+-- A scan would make serializable transactions conflict.
+CREATE OR REPLACE FUNCTION healer_ddl.emit(record jsonb) RETURNS uuid
+LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_tidscan = on AS $$
 DECLARE
 	made uuid := gen_random_uuid();
 	place tid;
@@ -24,7 +27,9 @@ BEGIN
 	RETURN made;
 END $$;
 
-CREATE OR REPLACE FUNCTION healer_ddl.refuse_forgery() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.refuse_forgery() RETURNS trigger
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
 	IF healer_ddl.receiving() THEN
 		RETURN NEW;

@@ -1,5 +1,6 @@
 -- What a transaction has to remember between two calls of Healer's functions. It is a row of the table notes, which
--- no client can write, and which a rollback to a savepoint restores together with the locks and records that it is about.
+-- no client can write, and which a rollback to a savepoint restores together with the
+-- locks and records that it is about.
 
 -- The transaction's row; NULLs if it has none. A search would make serializable transactions conflict, so a setting
 -- says where to look first, and their first call is told by a unique index. A client that changes the setting only
@@ -84,6 +85,9 @@ $$;
 
 -- Whether this transaction has written a recent row that it sees. Its subtransactions have later ids than it has.
 CREATE OR REPLACE FUNCTION healer_ddl.is_own(writer xid) RETURNS boolean LANGUAGE sql AS $$
-	SELECT CASE WHEN later >= 0 THEN pg_xact_status((own::text::bigint + later)::text::xid8) = 'in progress' ELSE false END
+	SELECT CASE
+		WHEN later >= 0 THEN pg_xact_status((own::text::bigint + later)::text::xid8) = 'in progress'
+		ELSE false
+	END
 	FROM pg_current_xact_id() own, LATERAL (SELECT age(own::xid)::bigint - age(writer)) distance(later)
 $$;

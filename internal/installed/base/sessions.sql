@@ -33,7 +33,9 @@ CREATE OR REPLACE FUNCTION healer_ddl.in_worker() RETURNS boolean LANGUAGE sql S
 $$;
 
 -- Whether this session applies the transactions of another node: it is an apply worker, or Healer in its place.
-CREATE OR REPLACE FUNCTION healer_ddl.receiving() RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.receiving() RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
 	RETURN pg_replication_origin_session_is_setup();
 END $$;

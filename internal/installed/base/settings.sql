@@ -18,8 +18,8 @@ CREATE OR REPLACE FUNCTION healer_ddl.switched_off() RETURNS boolean LANGUAGE sq
 	SELECT obj_description('healer_ddl'::regnamespace, 'pg_namespace') IS NOT DISTINCT FROM 'switched off'
 $$;
 
--- Whether the triggers are at work. In a database that was restored from a dump they are not, because it has no subscription. Nor are they
--- after an upgrade to a major version whose catalogs they do not know.
+-- Whether the triggers are at work. In a database that was restored from a dump they are not, because it has no
+-- subscription. Nor are they after an upgrade to a major version whose catalogs they do not know.
 CREATE OR REPLACE FUNCTION healer_ddl.active() RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
 	RETURN healer_ddl.settings() @> '{"record": true}' AND current_setting('server_version_num')::integer < 190000

@@ -1,5 +1,5 @@
--- Each record is deleted by the transaction that inserts it, so only the WAL has any. The table is unlogged until every node
--- has it, because a refresh of a subscription fails if its provider publishes a table that the subscriber lacks.
+-- Each record is deleted by the transaction that inserts it, so only the WAL has any. The table is unlogged until every
+-- node has it, because a refresh of a subscription fails if its provider publishes a table that the subscriber lacks.
 CREATE UNLOGGED TABLE IF NOT EXISTS healer_ddl.journal (id uuid PRIMARY KEY, record jsonb NOT NULL);
 
 -- All other tables belong to one node, so they are unlogged: FOR ALL TABLES would publish them otherwise.

@@ -2,7 +2,8 @@
 -- that a dump or pg_upgrade would change.
 WITH own(schema) AS (SELECT to_regnamespace('healer_ddl')::oid),
 agents AS (
-	SELECT grantee FROM pg_proc, aclexplode(proacl) WHERE proname = 'state' AND pronamespace = (TABLE own) AND grantee <> 0),
+	SELECT grantee FROM pg_proc, aclexplode(proacl)
+	WHERE proname = 'state' AND pronamespace = (TABLE own) AND grantee <> 0),
 objects(object, definition, owner, acl) AS (
 	SELECT 'schema healer_ddl', '', nspowner, nspacl FROM pg_namespace WHERE oid = (TABLE own)
 	UNION ALL SELECT 'function ' || proname, concat(prosecdef, proconfig, provolatile, proisstrict, pronargs,
@@ -34,4 +35,6 @@ described(object, description) AS (
 		ORDER BY 1)) COLLATE "C"
 	FROM objects)
 SELECT coalesce(jsonb_object_agg(object, left(digest, 8)), '{}')
-FROM (SELECT object, md5(string_agg(description, '' ORDER BY description)) FROM described GROUP BY object) d(object, digest)
+FROM (
+	SELECT object, md5(string_agg(description, '' ORDER BY description)) FROM described GROUP BY object
+) d(object, digest)

@@ -31,7 +31,8 @@ END IF;
 
 -- One installation at a time.
 PERFORM FROM pg_namespace WHERE nspname = 'healer_ddl' FOR NO KEY UPDATE;
-SELECT substring(prosrc FROM $$'([0-9]{1,9})'$$) INTO installed FROM pg_proc WHERE oid = to_regproc('healer_ddl.version');
+SELECT substring(prosrc FROM $$'([0-9]{1,9})'$$) INTO installed
+FROM pg_proc WHERE oid = to_regproc('healer_ddl.version');
 IF installed > {{.Version}} THEN
 	RAISE WARNING 'the event triggers are left as they are, because a later version of Healer has installed them';
 	RETURN;

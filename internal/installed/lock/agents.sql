@@ -1,7 +1,8 @@
 -- What the Go package tablelock calls to serve a migration's requests.
 
 -- The transactions that have made requests. Each holds or awaits a real lock of a replicated table.
-CREATE OR REPLACE FUNCTION healer_ddl.requesters() RETURNS TABLE (id xid, owner text, pid integer) LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.requesters() RETURNS TABLE (id xid, owner text, pid integer)
+LANGUAGE plpgsql AS $$
 BEGIN
 	RETURN QUERY WITH l AS MATERIALIZED (SELECT * FROM pg_locks
 		WHERE locktype IN ('advisory', 'transactionid') AND granted OR mode = 'ShareUpdateExclusiveLock')
@@ -49,7 +50,10 @@ BEGIN
 		WHERE granted AND virtualtransaction = (SELECT owner FROM healer_ddl.requesters() WHERE id = migration))
 	SELECT jsonb_build_object('name', healer_ddl.migration_name(migration),
 		'attempt', (SELECT min(classid::bigint) FROM l WHERE healer_ddl.is_flag(objid, 'attempt')),
-		'tables', jsonb_agg(jsonb_build_object('id', classid::bigint, 'request', key & ~3, 'readable', key & 1 > 0, 'optional', key & 2 > 0) ORDER BY key))
+		'tables', jsonb_agg(
+			jsonb_build_object(
+				'id', classid::bigint, 'request', key & ~3, 'readable', key & 1 > 0, 'optional', key & 2 > 0)
+			ORDER BY key))
 	INTO asked FROM l WHERE key & ~3 IN (SELECT key FROM l WHERE classid = 0)
 		AND classid IN (SELECT relation FROM l WHERE mode = 'ShareUpdateExclusiveLock');
 	-- The status is read last, or a commit could pass for the withdrawal of all requests.
@@ -57,7 +61,8 @@ BEGIN
 END $$;
 
 -- Has the next attempt of a migration lock these tables at its first DDL.
-CREATE OR REPLACE FUNCTION healer_ddl.note_contention(attempt bigint, tables oid[]) RETURNS void LANGUAGE sql SECURITY DEFINER
+CREATE OR REPLACE FUNCTION healer_ddl.note_contention(attempt bigint, tables oid[]) RETURNS void
+LANGUAGE sql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp AS $$
 	INSERT INTO healer_ddl.recent (relid, deed, content)
 	SELECT unnest(tables), 'contended', to_jsonb(attempt) EXCEPT SELECT relid, deed, content FROM healer_ddl.recent
@@ -76,9 +81,13 @@ $$;
 CREATE OR REPLACE FUNCTION healer_ddl.steer_gates(migration text, opened integer[], sealed integer[]) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
-	harmless integer[] := ARRAY(SELECT pid FROM healer_ddl.appliers() UNION SELECT pid FROM healer_ddl.agent_sessions('healer: gate'));
+	harmless integer[] := ARRAY(
+		SELECT pid FROM healer_ddl.appliers()
+		UNION SELECT pid FROM healer_ddl.agent_sessions('healer: gate'));
 BEGIN
-	PERFORM pg_cancel_backend(pid) FROM healer_ddl.agent_sessions('healer: gate ' || migration) WHERE pid = ANY (opened);
+	PERFORM pg_cancel_backend(pid)
+	FROM healer_ddl.agent_sessions('healer: gate ' || migration)
+	WHERE pid = ANY (opened);
 	PERFORM healer_ddl.raise_flag('sealed', unnest(sealed), true);
 	RETURN jsonb_build_object(
 		'outdated', healer_ddl.switched_off()
@@ -86,15 +95,24 @@ BEGIN
 		'free', current_setting('max_connections')::integer
 			- (SELECT count(*) FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend'),
 		'fences', ARRAY(SELECT roname FROM pg_replication_origin WHERE starts_with(roname, 'healer:fence:')),
-		'healing', EXISTS (SELECT FROM pg_replication_origin
-			WHERE starts_with(roname, format('healer:link:%s:', current_database())) AND roname ~ ':(duplicate_key|schema_mismatch):[^:]*$'),
-		'progress', (SELECT jsonb_object_agg(external_id, remote_lsn) FROM pg_replication_origin_status WHERE external_id IS NOT NULL),
-		'working', ARRAY(SELECT roname FROM healer_ddl.appliers() JOIN pg_stat_get_activity(NULL) USING (pid)
+		'healing', EXISTS (
+			SELECT FROM pg_replication_origin
+			WHERE starts_with(roname, format('healer:link:%s:', current_database()))
+				AND roname ~ ':(duplicate_key|schema_mismatch):[^:]*$'),
+		'progress', (
+			SELECT jsonb_object_agg(external_id, remote_lsn)
+			FROM pg_replication_origin_status
+		WHERE external_id IS NOT NULL), 'working', ARRAY(
+			SELECT roname
+			FROM healer_ddl.appliers()
+			JOIN pg_stat_get_activity(NULL) USING (pid)
 			JOIN pg_replication_origin ON hashtext(roname) = link
-			WHERE backend_xid IS NOT NULL AND coalesce(wait_event_type, '') NOT IN ('Lock', 'Activity', 'Client') AND application_name !~ '^healer: waiting'),
+			WHERE backend_xid IS NOT NULL AND coalesce(wait_event_type, '') NOT IN ('Lock', 'Activity', 'Client')
+				AND application_name !~ '^healer: waiting'),
 		'gates', (SELECT jsonb_object_agg(pid, jsonb_build_object('closed', closed, 'users', ARRAY(
 				SELECT unnest(pg_blocking_pids(pid))
-				UNION SELECT coalesce(l.pid, 0) FROM healer_ddl.locks() l WHERE NOT closed AND relation = rel AND mode ~ '^(Access)?Exclusive'
+				UNION SELECT coalesce(l.pid, 0) FROM healer_ddl.locks() l
+					WHERE NOT closed AND relation = rel AND mode ~ '^(Access)?Exclusive'
 				EXCEPT SELECT unnest(harmless))))
 			FROM healer_ddl.gates() g WHERE g.migration = steer_gates.migration));
 END $$;

@@ -1,5 +1,5 @@
--- A table has to be closed to clients, but not to whoever applies other nodes' rows. No lock mode tells them apart, and a
--- trigger is too late: a client that waited there would hold its lock, and have a plan for the old columns.
+-- A table has to be closed to clients, but not to whoever applies other nodes' rows. No lock mode tells them apart, and
+-- a trigger is too late: a client that waited there would hold its lock, and have a plan for the old columns.
 --
 -- So a gate is a session that waits for the table's lock, and all others queue behind it. It waits for the gatekeeper,
 -- which holds a weak lock. To let an applier through, the gatekeeper waits for an advisory lock of that session, its
@@ -33,11 +33,18 @@ BEGIN
 		keepers AS MATERIALIZED (SELECT * FROM healer_ddl.agent_sessions('healer: gatekeeper '))
 	SELECT g.pid, g.rest, own.classid,
 		EXISTS (SELECT FROM l WHERE l.pid = g.pid AND relation = own.classid AND NOT granted),
-		EXISTS (SELECT FROM l WHERE relation = own.classid AND l.pid IN (SELECT k.pid FROM keepers k WHERE k.rest = g.rest)),
-		EXISTS (SELECT FROM l WHERE relation = own.classid AND granted AND mode ~ '^(Share(RowExclusive)?|AccessExclusive)Lock'
-			AND l.pid IN (SELECT m.pid FROM l m WHERE m.classid = hashtext(g.rest)::oid AND healer_ddl.is_flag(m.objid, 'taken'))
-			AND l.pid IN (SELECT a.pid FROM healer_ddl.appliers() a))
-	FROM healer_ddl.agent_sessions('healer: gate ') g JOIN l own ON own.pid = g.pid AND healer_ddl.is_flag(own.objid, 'gate')
+		EXISTS (
+			SELECT FROM l
+			WHERE relation = own.classid AND l.pid IN (SELECT k.pid FROM keepers k WHERE k.rest = g.rest)),
+		EXISTS (
+			SELECT FROM l
+			WHERE relation = own.classid AND granted AND mode ~ '^(Share(RowExclusive)?|AccessExclusive)Lock'
+				AND l.pid IN (
+					SELECT m.pid FROM l m
+					WHERE m.classid = hashtext(g.rest)::oid AND healer_ddl.is_flag(m.objid, 'taken'))
+				AND l.pid IN (SELECT a.pid FROM healer_ddl.appliers() a))
+	FROM healer_ddl.agent_sessions('healer: gate ') g
+	JOIN l own ON own.pid = g.pid AND healer_ddl.is_flag(own.objid, 'gate')
 	WHERE g.pid = just IS NOT FALSE;
 END $$;
 
@@ -69,8 +76,8 @@ BEGIN
 		PERFORM pg_sleep(0.01 * attempt), pg_stat_clear_snapshot();
 		CONTINUE WHEN NOT EXISTS (SELECT FROM healer_ddl.gates(pg_backend_pid()) WHERE kept OR taken);
 		EXECUTE format('LOCK ONLY %s IN %s EXCLUSIVE MODE', rel, CASE WHEN NOT readable THEN 'ACCESS' END);
-		-- This commits ahead of the clients, so their new rows overtake the migration nowhere, not even on a fenced node.
-		-- But LOCK lets go of a table that was renamed meanwhile, and then the first of them may be faster.
+		-- This commits ahead of the clients, so their new rows overtake the migration nowhere, not even on a fenced
+		-- node. But LOCK lets go of a table that was renamed meanwhile, and then the first of them may be faster.
 		PERFORM healer_ddl.come_after(NULL) WHERE NOT readable;
 		EXIT;
 	END LOOP;
@@ -109,13 +116,15 @@ END $$;
 -- Ends a session's wait at a gate. An error would count against a worker's subscription, so that is terminated.
 CREATE OR REPLACE FUNCTION healer_ddl.turn_away(session integer, migration text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-	RAISE LOG 'healer: process % is cancelled, because it deadlocks with the migration in transaction %', session, migration;
+	RAISE LOG 'healer: process % is cancelled, because it deadlocks with the migration in transaction %',
+		session, migration;
 	PERFORM pg_terminate_backend(pid) FROM pg_stat_get_subscription(NULL) WHERE pid = session;
 	PERFORM pg_cancel_backend(session) WHERE NOT FOUND;
 END $$;
 
--- Deals with those who wait at a migration's gates, and reports whether there was anything to do. Until a gate is sealed,
--- it may open again, and all appliers pass. Afterwards only the origin's does, because any other has rows of the new form.
+-- Deals with those who wait at a migration's gates, and reports whether there was anything to do. Until a gate is
+-- sealed, it may open again, and all appliers pass. Afterwards only the origin's does, because any other has rows of
+-- the new form.
 CREATE OR REPLACE FUNCTION healer_ddl.tend_gates(migration text, origin text, gates integer[], sealed integer[],
 	outranks boolean) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -128,7 +137,9 @@ BEGIN
 	END IF;
 	FOR w IN WITH a AS MATERIALIZED (SELECT * FROM healer_ddl.appliers())
 		SELECT pid, gate, blocks, link, pass, mode, pass IS NOT NULL AND mode !~ '^(Access)?Exclusive' AS can_pass
-		FROM healer_ddl.blockers(gates || rivals || ARRAY(SELECT pid FROM a)) LEFT JOIN a USING (pid) JOIN pg_locks USING (pid)
+		FROM healer_ddl.blockers(gates || rivals || ARRAY(SELECT pid FROM a))
+		LEFT JOIN a USING (pid)
+		JOIN pg_locks USING (pid)
 		WHERE gate = ANY (gates) AND NOT granted
 	LOOP
 		IF w.gate <> ALL (sealed) THEN
@@ -169,19 +180,25 @@ BEGIN
 		BEGIN
 			LOOP
 				PERFORM pg_stat_clear_snapshot();
-				SELECT array_agg(pid) AS pids, bool_or(NOT taken) AS needed, array_agg(rel) FILTER (WHERE NOT (kept OR taken)) AS new
+				SELECT array_agg(pid) AS pids, bool_or(NOT taken) AS needed,
+					array_agg(rel) FILTER (WHERE NOT (kept OR taken)) AS new
 				INTO g FROM healer_ddl.gates() t WHERE t.migration = keep_gates.migration;
 				IF EXISTS (SELECT FROM pg_stat_get_activity(agent)) THEN
 					seen := clock_timestamp();
-					sealed := ARRAY(SELECT unnest(sealed) UNION
-						SELECT classid::integer FROM pg_locks WHERE pid = agent AND healer_ddl.is_flag(objid, 'sealed'));
+					sealed := ARRAY(
+						SELECT unnest(sealed)
+						UNION
+						SELECT classid::integer FROM pg_locks
+						WHERE pid = agent AND healer_ddl.is_flag(objid, 'sealed'));
 				ELSIF g.pids IS NULL THEN
 					RETURN;
 				ELSE
-					PERFORM pg_cancel_backend(pid) FROM unnest(g.pids) pid WHERE pid <> ALL (sealed) OR clock_timestamp() > seen + '5 s';
+					PERFORM pg_cancel_backend(pid) FROM unnest(g.pids) pid
+					WHERE pid <> ALL (sealed) OR clock_timestamp() > seen + '5 s';
 				END IF;
 				EXIT WHEN holds AND g.needed IS NOT TRUE;
-				PERFORM healer_ddl.try_briefly(format('LOCK ONLY %s IN ROW SHARE MODE', rel::regclass)) FROM unnest(g.new) rel;
+				PERFORM healer_ddl.try_briefly(format('LOCK ONLY %s IN ROW SHARE MODE', rel::regclass))
+				FROM unnest(g.new) rel;
 				holds := holds OR FOUND;
 				IF g.pids IS NOT NULL AND healer_ddl.tend_gates(migration, origin, g.pids, sealed, outranks) THEN
 					busy := clock_timestamp();
@@ -207,7 +224,8 @@ BEGIN
 	LOOP
 		PERFORM pg_stat_clear_snapshot();
 		EXIT WHEN NOT EXISTS (SELECT FROM healer_ddl.agent_sessions('healer: gate ' || migration));
-		SELECT string_agg('ONLY ' || rel::regclass, ', ') FILTER (WHERE closed AND NOT taken) AS left, bool_or(kept) AS kept,
+		SELECT string_agg('ONLY ' || rel::regclass, ', ') FILTER (WHERE closed AND NOT taken) AS left,
+			bool_or(kept) AS kept,
 			array_agg(rel) FILTER (WHERE closed AND taken) AS taken
 		INTO g FROM healer_ddl.gates() t WHERE t.migration = take_gates.migration;
 		PERFORM healer_ddl.note('closed', g.taken::text), healer_ddl.take_pass();
@@ -218,7 +236,13 @@ END $$;
 
 -- Whether the lock rules out late rows for the statement that this node has just run. had is as for mark_late().
 CREATE OR REPLACE FUNCTION healer_ddl.was_closed(r jsonb, had oid[]) RETURNS boolean LANGUAGE sql AS $$
-	SELECT coalesce(healer_ddl.noted('closed')::oid[] @> array_remove(ARRAY(SELECT healer_ddl.tree(to_regclass(r ->> 'table'))
-			UNION SELECT id FROM unnest(had) id WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = id)), NULL), false)
-		AND NOT EXISTS (SELECT FROM pg_replication_origin WHERE starts_with(roname, format('healer:fence:%s:', current_database())))
+	SELECT coalesce(
+			healer_ddl.noted('closed')::oid[] @> array_remove(
+				ARRAY(
+					SELECT healer_ddl.tree(to_regclass(r ->> 'table'))
+					UNION SELECT id FROM unnest(had) id WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = id)),
+				NULL),
+			false)
+		AND NOT EXISTS (
+			SELECT FROM pg_replication_origin WHERE starts_with(roname, format('healer:fence:%s:', current_database())))
 $$;

@@ -5,7 +5,8 @@
 --   the request's number if readers may go on, and 2 if it is a precaution.
 
 CREATE OR REPLACE FUNCTION healer_ddl.takes_locks(role text) RETURNS boolean LANGUAGE sql STABLE AS $$
-	SELECT healer_ddl.all_write() AND healer_ddl.active() AND NOT healer_ddl.withheld() AND NOT healer_ddl.opts_out(role)
+	SELECT healer_ddl.all_write() AND healer_ddl.active() AND NOT healer_ddl.withheld()
+		AND NOT healer_ddl.opts_out(role)
 $$;
 
 -- How the other nodes call a transaction of this one. It fits into an application_name.
@@ -47,8 +48,11 @@ CREATE OR REPLACE FUNCTION healer_ddl.explain_answer(words text[]) RETURNS text 
 		WHEN 'lost' THEN 'It has ended on %s.'
 		WHEN 'old' THEN 'Node %s has the triggers of an earlier release, or they are switched off; see healer doctor.'
 		WHEN 'mixed' THEN 'An agent is of an earlier release.'
-		WHEN 'part' THEN 'Some tables or partitions are left out: each takes a connection, and the other nodes cannot spare enough.'
-		ELSE 'No Healer agent answers in time.' END, words[3], coalesce(nullif(words[4], '0'), 'unknown: see pg_prepared_xacts'))
+		WHEN 'part' THEN
+			'Some tables or partitions are left out: '
+			'each takes a connection, and the other nodes cannot spare enough.'
+		ELSE 'No Healer agent answers in time.'
+	END, words[3], coalesce(nullif(words[4], '0'), 'unknown: see pg_prepared_xacts'))
 $$;
 
 -- Fails unless the agent still holds what it has granted, or if the transaction has read a table without all its rows.
@@ -60,10 +64,13 @@ BEGIN
 	IF answer.words[2] = 'lost' OR healer_ddl.noted('agent') <> coalesce(answer.agent, '') THEN
 		RAISE serialization_failure USING MESSAGE = 'healer: the migration has lost its lock on the other nodes',
 			DETAIL = healer_ddl.explain_answer(answer.words), HINT = 'Run the migration again.';
-	ELSIF EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND mode IN ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock')
-		AND relation = ANY (overtaken))
+	ELSIF EXISTS (
+		SELECT FROM pg_locks
+		WHERE pid = pg_backend_pid() AND mode IN ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock')
+			AND relation = ANY (overtaken))
 	THEN
-		RAISE serialization_failure USING MESSAGE = 'healer: rows of other nodes have arrived after the migration''s snapshot',
+		RAISE serialization_failure USING
+			MESSAGE = 'healer: rows of other nodes have arrived after the migration''s snapshot',
 			HINT = 'Run the migration again, with the isolation level READ COMMITTED.';
 	END IF;
 END $$;
@@ -149,7 +156,8 @@ CREATE OR REPLACE FUNCTION healer_ddl.await_lock(needs jsonb, optional boolean) 
 DECLARE
 	timeout interval := CASE WHEN optional THEN '0' ELSE nullif(current_setting('lock_timeout')::interval, '0') END;
 	-- With a lock it waits less, because clients and recoveries wait too. Its next attempt asks for all tables at once.
-	holds boolean := EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock' AND needs ? relation::text);
+	holds boolean := EXISTS (
+		SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock' AND needs ? relation::text);
 	granted boolean := healer_ddl.noted('agent') IS NOT NULL;
 	patience interval := least(coalesce(timeout, '30 s'), CASE WHEN holds OR granted THEN interval '5 s' END);
 	deadline timestamptz := clock_timestamp() + greatest(patience, '2 s');
@@ -164,7 +172,8 @@ BEGIN
 		IF NOT FOUND THEN
 			words := healer_ddl.request_lock(needs, deadline, timeout IS NULL AND NOT granted);
 			EXIT WHEN words[2] IS DISTINCT FROM 'yield';
-			PERFORM healer_ddl.note('overtaken', (healer_ddl.noted('overtaken')::text[] || ARRAY(SELECT jsonb_object_keys(needs)))::text)
+			PERFORM healer_ddl.note('overtaken',
+				(healer_ddl.noted('overtaken')::text[] || ARRAY(SELECT jsonb_object_keys(needs)))::text)
 			WHERE healer_ddl.keeps_snapshot();
 			FOR attempt IN 1..10 LOOP
 				-- until the agent has noted the tables for the next attempt
@@ -183,7 +192,8 @@ BEGIN
 END $$;
 
 -- Locks tables on all other nodes until these have applied this transaction. needs is by needs_of(), for each OID.
-CREATE OR REPLACE FUNCTION healer_ddl.lock_tables(needs jsonb, optional boolean) RETURNS void LANGUAGE plpgsql STRICT AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.lock_tables(needs jsonb, optional boolean) RETURNS void
+LANGUAGE plpgsql STRICT AS $$
 DECLARE
 	had text[] := healer_ddl.noted('tables');
 	tried text[] := CASE WHEN optional THEN healer_ddl.noted('tried') END;
@@ -194,17 +204,23 @@ BEGIN
 	needs := needs - (had || tried || '{}');
 	SELECT string_agg(id::oid::regclass::text, ', ') INTO names FROM jsonb_object_keys(needs) id;
 	IF names IS NOT NULL AND healer_ddl.noted('waived') IS NULL THEN
-		-- Rows that arrived after the transaction has copied or updated the table would miss that, so they have to make it fail.
-		FOR rel IN SELECT relation FROM healer_ddl.locks() WHERE pid = pg_backend_pid() AND needs ->> relation::text = 'discard'
-			AND EXISTS (SELECT FROM pg_locks JOIN pg_class c ON c.oid = relation WHERE pid = pg_backend_pid() AND relkind = 'r'
-				AND mode ~ '^(Row|Access)Exclusive' AND c.oid >= 16384 AND relnamespace <> 'healer_ddl'::regnamespace)
+		-- Rows that arrived after the transaction has copied or updated the table would miss that,
+		-- so they have to make it fail.
+		FOR rel IN
+			SELECT relation FROM healer_ddl.locks()
+			WHERE pid = pg_backend_pid() AND needs ->> relation::text = 'discard'
+				AND EXISTS (
+					SELECT FROM pg_locks JOIN pg_class c ON c.oid = relation
+					WHERE pid = pg_backend_pid() AND relkind = 'r' AND mode ~ '^(Row|Access)Exclusive'
+						AND c.oid >= 16384 AND relnamespace <> 'healer_ddl'::regnamespace)
 		LOOP
 			PERFORM healer_ddl.lock_here(rel, 'LOCK %s');
 		END LOOP;
 		words := healer_ddl.await_lock(needs, optional);
 		IF words[2] IN ('held', 'part') THEN
 			PERFORM healer_ddl.note('tables', (had || ARRAY(SELECT jsonb_object_keys(needs)))::text);
-			PERFORM healer_ddl.emit(jsonb_build_object('kind', 'columns', 'migration', healer_ddl.migration_name(pg_current_xact_id()::xid)));
+			PERFORM healer_ddl.emit(jsonb_build_object(
+				'kind', 'columns', 'migration', healer_ddl.migration_name(pg_current_xact_id()::xid)));
 		ELSIF optional THEN
 			PERFORM healer_ddl.note('tried', (tried || ARRAY(SELECT jsonb_object_keys(needs)))::text);
 			RETURN;
@@ -228,8 +244,11 @@ BEGIN
 	ELSIF words[2] = 'yield' THEN
 		RAISE deadlock_detected USING MESSAGE = failure,
 			DETAIL = 'Changes of another node wait for this transaction, which has already used their table.',
-			HINT = CASE WHEN healer_ddl.noted('begun') IS NULL THEN 'Begin the transaction with SELECT healer_ddl.lock_table(''its name'').'
-				ELSE 'Run the migration again: it then takes the lock at its first DDL.' END;
+			HINT = CASE
+				WHEN healer_ddl.noted('begun') IS NULL
+					THEN 'Begin the transaction with SELECT healer_ddl.lock_table(''its name'').'
+				ELSE 'Run the migration again: it then takes the lock at its first DDL.'
+			END;
 	ELSE
 		RAISE lock_not_available USING MESSAGE = failure, DETAIL = healer_ddl.explain_answer(words),
 			HINT = 'Run the migration again when that has passed; see healer status.';

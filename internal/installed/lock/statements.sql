@@ -45,7 +45,8 @@ LANGUAGE sql STABLE AS $$
 		WHEN actions ~* '(^|,) ?((drop|rename) (?!constraint\M)|alter (column )?\S+ (set data )?type\M)' THEN 'discard'
 		WHEN actions ~* '^add (constraint \S+ )?foreign key\M([^,(]|\([^)]*\))*$' THEN 'share'
 		WHEN actions ~* '(^|,) ?(drop|set schema|set unlogged|detach partition)\M|\m(set|drop) expression\M'
-			OR actions ~* '\m(not null|check|unique|primary key|references|(as|replica) identity)\M|\mexclude ?(\(|using\M)'
+			OR actions
+				~* '\m(not null|check|unique|primary key|references|(as|replica) identity)\M|\mexclude ?(\(|using\M)'
 			OR actions ~* '\madd (column )?(if not exists )?(?!column )\S+ (small|big)?serial\d?\M'
 			OR actions ~* '\madd\M.*\mdefault\M' AND healer_ddl.may_vary(s) THEN 'exclusive'
 		WHEN actions ~* '^(add|alter|enable|disable)\M' THEN 'precaution' END
@@ -116,8 +117,8 @@ BEGIN
 END $$;
 
 -- Takes the locks for the running statement, which a function runs if nested is set. Rows in flight cannot arrive once
--- the transaction has locked them out, so it locks as early as it can: for the rest of the query string too, and for what
--- an earlier attempt with the same first statement has failed to lock.
+-- the transaction has locked them out, so it locks as early as it can: for the rest of the query string too, and for
+-- what an earlier attempt with the same first statement has failed to lock.
 CREATE OR REPLACE FUNCTION healer_ddl.lock_for(s healer_ddl.statement, nested boolean) RETURNS void
 LANGUAGE plpgsql SET jit = off AS $$
 DECLARE
@@ -162,7 +163,8 @@ BEGIN
 		-- the tables of a view would be locked with this function's rights
 		RAISE wrong_object_type USING MESSAGE = format('%s is not a table', rel);
 	ELSIF healer_ddl.keeps_snapshot() THEN
-		RAISE invalid_transaction_state USING MESSAGE = 'healer_ddl.lock_table needs the isolation level READ COMMITTED',
+		RAISE invalid_transaction_state USING
+			MESSAGE = 'healer_ddl.lock_table needs the isolation level READ COMMITTED',
 			DETAIL = 'The snapshot of this transaction lacks the rows that are written until it has the lock.';
 	END IF;
 	PERFORM healer_ddl.lock_tables(jsonb_build_object(rel::oid, 'exclusive'), false)

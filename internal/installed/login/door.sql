@@ -1,5 +1,6 @@
--- The login trigger, from PostgreSQL 17 on. It lets the primary keep default_transaction_read_only off in postgresql.auto.conf, so
--- that a reload changes nothing, and yet come back read-only from a crash or a restart. The spelling in that file tells it what to do:
+-- The login trigger, from PostgreSQL 17 on. It lets the primary keep default_transaction_read_only off in
+-- postgresql.auto.conf, so that a reload changes nothing, and yet come back read-only from a crash or a restart. The
+-- spelling in that file tells it what to do:
 --
 --   no       new sessions may write while the permit is valid
 --   yes      new sessions are read-only, even if the server has not reloaded the file
@@ -17,9 +18,16 @@ DECLARE
 	file bytea := pg_read_binary_file('postgresql.auto.conf', true);
 BEGIN
 	IF position(E'\ndefault_transaction_read_only = ''no'''::bytea IN file) > 0 THEN
-		RETURN CASE WHEN pg_is_in_recovery() THEN 'lapsed' WHEN pg_sequence_last_value('healer_ddl.permit') = healer_ddl.started() THEN 'open' ELSE 'lapsed' END;
+		RETURN CASE
+			WHEN pg_is_in_recovery() THEN 'lapsed'
+			WHEN pg_sequence_last_value('healer_ddl.permit') = healer_ddl.started() THEN 'open'
+			ELSE 'lapsed'
+		END;
 	END IF;
-	RETURN CASE WHEN position(E'\ndefault_transaction_read_only = ''yes'''::bytea IN file) > 0 THEN 'closed' ELSE '' END;
+	RETURN CASE
+		WHEN position(E'\ndefault_transaction_read_only = ''yes'''::bytea IN file) > 0 THEN 'closed'
+		ELSE ''
+	END;
 END $$;
 
 -- Whether agents switch the server for this database. They do not for one into which a dump was restored.
@@ -37,7 +45,10 @@ BEGIN
 	END IF;
 	IF current_setting('default_transaction_read_only') = 'on' OR healer_ddl.door() IN ('open', '') THEN
 		RETURN;
-	ELSIF NOT healer_ddl.switched() OR (SELECT source NOT IN ('default', 'configuration file') FROM pg_settings WHERE name = 'default_transaction_read_only') THEN
+	ELSIF NOT healer_ddl.switched() OR (
+		SELECT source NOT IN ('default', 'configuration file')
+		FROM pg_settings WHERE name = 'default_transaction_read_only')
+	THEN
 		RETURN;
 	END IF;
 	-- 'heal'
@@ -49,29 +60,38 @@ BEGIN
 		PERFORM set_config('default_transaction_read_only', 'on', false);
 	END IF;
 EXCEPTION WHEN OTHERS THEN
-	RAISE LOG 'Healer cannot tell whether this session may write: % (run the output of healer grants --readable again)', SQLERRM;
+	RAISE LOG 'Healer cannot tell whether this session may write: % (run the output of healer grants --readable again)',
+		SQLERRM;
 END $$;
 
-CREATE OR REPLACE FUNCTION healer_ddl.renew_permit() RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.renew_permit() RETURNS void
+LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
 	SELECT setval('healer_ddl.permit', healer_ddl.started())
 $$;
 
 -- Closes the server when its disk has no room for a new postgresql.auto.conf.
-CREATE OR REPLACE FUNCTION healer_ddl.revoke_permit() RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.revoke_permit() RETURNS void
+LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
 	SELECT setval('healer_ddl.permit', 0)
 $$;
 
 -- Ends the sessions that the trigger has made read-only, and returns their process ids.
-CREATE OR REPLACE FUNCTION healer_ddl.end_shut_out() RETURNS jsonb LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-	SELECT coalesce(jsonb_agg(pid) FILTER (WHERE pg_terminate_backend(pid)), '[]') FROM pg_locks l JOIN pg_stat_activity a USING (pid)
+CREATE OR REPLACE FUNCTION healer_ddl.end_shut_out() RETURNS jsonb
+LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+	SELECT coalesce(jsonb_agg(pid) FILTER (WHERE pg_terminate_backend(pid)), '[]')
+	FROM pg_locks l JOIN pg_stat_activity a USING (pid)
 	WHERE locktype = 'advisory' AND classid = 1751474540 AND objsubid = 2
 		-- up to release 0.7, the second key was the process id
 		AND (healer_ddl.is_flag(objid, 'shut out') OR objid = pid::oid)
 		AND datname = current_database() AND backend_type = 'client backend'
 $$;
 
--- The trigger exists only where it is needed, because it adds to the time of each login. PostgreSQL takes a snapshot before it runs a
--- login trigger, which a physical standby refuses to a serializable transaction: clients with that default could not log in there.
+-- The trigger exists only where it is needed, because it adds to the time of each login. PostgreSQL takes a snapshot
+-- before it runs a login trigger, which a physical standby refuses to a serializable transaction: clients with that
+-- default could not log in there.
 CREATE OR REPLACE FUNCTION healer_ddl.wants_login_trigger() RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
 	IF current_setting('event_triggers', true) IS DISTINCT FROM 'on' OR healer_ddl.switched_off()
@@ -83,7 +103,11 @@ BEGIN
 	THEN
 		RETURN true;
 	END IF;
-	RETURN NOT EXISTS (SELECT FROM (SELECT unnest(setconfig) FROM pg_db_role_setting UNION ALL SELECT name || '=' || setting FROM pg_file_settings) s(line)
+	RETURN NOT EXISTS (
+		SELECT FROM (
+			SELECT unnest(setconfig) FROM pg_db_role_setting
+			UNION ALL SELECT name || '=' || setting FROM pg_file_settings
+		) s(line)
 		WHERE lower(line) = 'default_transaction_isolation=serializable');
 END $$;
 
@@ -105,5 +129,6 @@ DECLARE
 	wanted boolean := healer_ddl.wants_login_trigger();
 BEGIN
 	RETURN jsonb_build_object('wanted', wanted, 'door', CASE WHEN wanted THEN healer_ddl.door() END,
-		'enabled', EXISTS (SELECT FROM pg_event_trigger WHERE evtname = '_healer_ddl_login' AND evtenabled IN ('O', 'A')));
+		'enabled', EXISTS (
+			SELECT FROM pg_event_trigger WHERE evtname = '_healer_ddl_login' AND evtenabled IN ('O', 'A')));
 END $$;

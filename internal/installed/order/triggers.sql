@@ -14,9 +14,13 @@ END $$;
 -- counts only with its parents, because only the table that a statement names fires its statement triggers.
 CREATE OR REPLACE FUNCTION healer_ddl.locks_too_much(rel oid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-	RETURN EXISTS (SELECT FROM pg_trigger WHERE tgrelid = rel AND rel = (SELECT confrelid FROM pg_constraint WHERE oid = tgconstraint))
-		AND EXISTS (SELECT FROM pg_index JOIN pg_attribute ON attrelid = rel AND attnum = ANY (indkey[:indnkeyatts - 1])
-			WHERE indrelid = rel AND indisunique AND indexprs IS NULL AND indpred IS NULL AND (NOT indisprimary OR attgenerated <> ''))
+	RETURN EXISTS (
+			SELECT FROM pg_trigger
+			WHERE tgrelid = rel AND rel = (SELECT confrelid FROM pg_constraint WHERE oid = tgconstraint))
+		AND EXISTS (
+			SELECT FROM pg_index JOIN pg_attribute ON attrelid = rel AND attnum = ANY (indkey[:indnkeyatts - 1])
+			WHERE indrelid = rel AND indisunique AND indexprs IS NULL AND indpred IS NULL
+				AND (NOT indisprimary OR attgenerated <> ''))
 		AND (SELECT bool_and(healer_ddl.locks_too_much(inhparent)) FROM pg_inherits WHERE inhrelid = rel) IS NOT FALSE;
 END $$;
 
@@ -54,15 +58,21 @@ SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 	WITH replicated(id) AS (SELECT DISTINCT coalesce(relid::oid, part)
 		FROM unnest(healer_ddl.replicated_tables()) part LEFT JOIN pg_partition_ancestors(part) ON true WHERE ordered)
 	SELECT id FROM replicated r
-		FULL JOIN (SELECT DISTINCT tgrelid FROM pg_trigger WHERE starts_with(tgname, '_healer_order_')) t(id) USING (id),
+		FULL JOIN (
+			SELECT DISTINCT tgrelid FROM pg_trigger WHERE starts_with(tgname, '_healer_order_')
+		) t(id) USING (id),
 		healer_ddl.order_triggers(id, r.id IS NOT NULL)
-	WHERE CASE WHEN wanted <> present THEN (healer_ddl.order_triggers(id, ordered AND healer_ddl.is_replicated(id))).wanted <> present END
+	WHERE CASE
+			WHEN wanted <> present
+				THEN (healer_ddl.order_triggers(id, ordered AND healer_ddl.is_replicated(id))).wanted <> present
+		END
 		AND NOT healer_ddl.switched_off()
 	ORDER BY id
 $$;
 
 -- A WHEN clause would cost more than the call that it saves, because PostgreSQL parses it for each statement.
-CREATE OR REPLACE FUNCTION healer_ddl.set_order_triggers(rel regclass, ordered boolean) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.set_order_triggers(rel regclass, ordered boolean) RETURNS void
+LANGUAGE plpgsql AS $$
 DECLARE
 	t record := healer_ddl.order_triggers(rel, ordered);
 	name text;
@@ -77,7 +87,8 @@ BEGIN
 			WHEN 'note_deletion' THEN 'DELETE ON %2$s FOR EACH ROW'
 			ELSE 'UPDATE OR DELETE ON %2$s FOR EACH ROW'
 			END || ' EXECUTE FUNCTION healer_ddl.%1$s()', name, rel);
-		UPDATE pg_trigger SET tgisinternal = true, tgenabled = CASE name WHEN 'note_deletion' THEN 'R' ELSE tgenabled END
+		UPDATE pg_trigger
+		SET tgisinternal = true, tgenabled = CASE name WHEN 'note_deletion' THEN 'R' ELSE tgenabled END
 		WHERE tgrelid = rel AND tgname = ('_healer_' || name)::name;
 	END LOOP;
 END $$;

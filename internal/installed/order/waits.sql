@@ -1,14 +1,15 @@
 -- n1 writes a row, n2 sees that and writes it again, and n3 may get the two in either order. So before a client changes
--- a version of n1, its transaction records "after n1 at LSN", and whoever applies that waits until the node is that far.
+-- a version of n1, its transaction records "after n1 at LSN",
+-- and whoever applies that waits until the node is that far.
 
 -- The replication origin of each peer on this node. It is NULL unless rows are kept in order.
 CREATE OR REPLACE FUNCTION healer_ddl.origins() RETURNS jsonb LANGUAGE sql AS $$
 	SELECT healer_ddl.settings() -> 'origins' -> coalesce(pg_sequence_last_value('healer_ddl.place'), 0)::text
 $$;
 
--- Records that this transaction comes after all that the node has applied of the peer with that origin, or of every peer
--- if it is NULL. That includes each visible version, because PostgreSQL moves the progress first. To earlier releases,
--- the record is a backfill of no table. The Go package wal knows how its text begins.
+-- Records that this transaction comes after all that the node has applied of the peer with that origin, or of every
+-- peer if it is NULL. That includes each visible version, because PostgreSQL moves the progress first. To earlier
+-- releases, the record is a backfill of no table. The Go package wal knows how its text begins.
 CREATE OR REPLACE FUNCTION healer_ddl.come_after(id oid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	node text;
@@ -18,9 +19,11 @@ BEGIN
 	FOR node, origin, lsn IN
 		SELECT key, value, pg_replication_origin_progress(value, false) FROM jsonb_each_text(healer_ddl.origins())
 		WHERE pg_replication_origin_oid(value) IS NOT NULL
-			AND (id IS NULL OR id IN (pg_replication_origin_oid(value), pg_replication_origin_oid('healer:repair:' || key)))
+			AND (id IS NULL
+				OR id IN (pg_replication_origin_oid(value), pg_replication_origin_oid('healer:repair:' || key)))
 	LOOP
-		IF lsn <> coalesce(healer_ddl.noted('after ' || origin), '') AND NOT pg_replication_origin_session_is_setup() THEN
+		IF lsn <> coalesce(healer_ddl.noted('after ' || origin), '') AND NOT pg_replication_origin_session_is_setup()
+		THEN
 			PERFORM healer_ddl.note('after ' || origin, lsn);
 			PERFORM healer_ddl.emit(jsonb_build_object('kind', 'columns',
 				'after', jsonb_build_object('node', node, 'lsn', lsn, 'at', date_part('epoch', clock_timestamp()))));
@@ -41,7 +44,9 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.order_change() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-	id oid := CASE WHEN current_setting('track_commit_timestamp') = 'on' THEN (pg_xact_commit_timestamp_origin(OLD.xmin)).roident END;
+	id oid := CASE
+		WHEN current_setting('track_commit_timestamp') = 'on' THEN (pg_xact_commit_timestamp_origin(OLD.xmin)).roident
+	END;
 BEGIN
 	IF id <> 0 THEN
 		IF age(OLD.xmin) >= healer_ddl.noted('covered ' || id)::integer IS NOT TRUE THEN
@@ -82,8 +87,10 @@ END $$;
 -- Whether a subscription's worker has got past an LSN. Its progress does not show a transaction that changed no row.
 CREATE OR REPLACE FUNCTION healer_ddl.worker_has_passed(sub oid, lsn pg_lsn) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-	RETURN EXISTS (SELECT FROM pg_stat_get_subscription(NULL) w
-		WHERE w.subid = sub AND w.relid IS NULL AND w.leader_pid IS NULL AND (w.received_lsn > lsn OR w.latest_end_lsn >= lsn));
+	RETURN EXISTS (
+		SELECT FROM pg_stat_get_subscription(NULL) w
+		WHERE w.subid = sub AND w.relid IS NULL AND w.leader_pid IS NULL
+			AND (w.received_lsn > lsn OR w.latest_end_lsn >= lsn));
 END $$;
 
 -- Whether whoever applies a subscription's transactions waits for a lock of this session, perhaps behind others.
@@ -94,15 +101,16 @@ CREATE OR REPLACE FUNCTION healer_ddl.holds_up(sub oid) RETURNS boolean LANGUAGE
 			AND (pid IN (SELECT pid FROM pg_stat_subscription WHERE subid = sub)
 				OR pid IN (SELECT pid FROM healer_ddl.agent_sessions('healer'))
 					AND NOT (SELECT subenabled FROM pg_subscription WHERE oid = sub))
-			AND (pid IN (SELECT pid FROM healer_ddl.appliers()) OR NOT EXISTS (SELECT FROM healer_ddl.gates() WHERE taken))
+			AND (pid IN (SELECT pid FROM healer_ddl.appliers())
+				OR NOT EXISTS (SELECT FROM healer_ddl.gates() WHERE taken))
 		UNION SELECT unnest(pg_blocking_pids(pid)) FROM waiting)
 	SELECT pg_backend_pid() IN (TABLE waiting)
 $$;
 
 -- How long this session may wait for a subscription. Nobody waits for a link
 -- that Healer relays, or holds for a new primary, because those plans wait for the other links. Nor
--- does a plan wait for a disabled subscription, which it may be going to apply itself, unless that is being healed: such
--- links are applied side by side.
+-- does a plan wait for a disabled subscription, which it may be going to apply itself, unless that is being healed:
+-- such links are applied side by side.
 CREATE OR REPLACE FUNCTION healer_ddl.patience(sub oid) RETURNS interval LANGUAGE sql AS $$
 	SELECT CASE
 		WHEN EXISTS (SELECT FROM pg_replication_origin
@@ -119,7 +127,9 @@ CREATE OR REPLACE FUNCTION healer_ddl.patience(sub oid) RETURNS interval LANGUAG
 $$;
 
 CREATE OR REPLACE FUNCTION healer_ddl.worker_is_disabled() RETURNS boolean LANGUAGE sql AS $$
-	SELECT EXISTS (SELECT FROM pg_stat_subscription w JOIN pg_subscription s ON s.oid = w.subid WHERE w.pid = pg_backend_pid() AND NOT s.subenabled)
+	SELECT EXISTS (
+		SELECT FROM pg_stat_subscription w JOIN pg_subscription s ON s.oid = w.subid
+		WHERE w.pid = pg_backend_pid() AND NOT s.subenabled)
 $$;
 
 -- Rolls the transaction back, so that it is applied again later. A worker is terminated, because an error would count
@@ -132,8 +142,10 @@ BEGIN
 END $$;
 
 -- Reports whether the node has applied a peer's transactions up to an LSN, after waiting for that. A worker answers no
--- keepalive meanwhile. If that would cost it its connection, it starts again, until the record is as old as its patience.
-CREATE OR REPLACE FUNCTION healer_ddl.await_peer(node text, sub oid, lsn pg_lsn, recorded timestamptz) RETURNS boolean LANGUAGE plpgsql AS $$
+-- keepalive meanwhile. If that would cost it its connection, it starts again,
+-- until the record is as old as its patience.
+CREATE OR REPLACE FUNCTION healer_ddl.await_peer(node text, sub oid, lsn pg_lsn, recorded timestamptz) RETURNS boolean
+LANGUAGE plpgsql AS $$
 DECLARE
 	origin text := 'pg_' || sub;
 	began timestamptz := clock_timestamp();
@@ -152,10 +164,13 @@ BEGIN
 			EXIT WHEN NOT EXISTS (SELECT FROM pg_subscription WHERE oid = sub);
 			PERFORM pg_stat_clear_snapshot();
 			patience := healer_ddl.patience(sub);
-			silent := healer_ddl.in_worker() AND waited > nullif(current_setting('wal_sender_timeout')::interval, '0') / 2;
+			silent := healer_ddl.in_worker()
+				AND waited > nullif(current_setting('wal_sender_timeout')::interval, '0') / 2;
 			IF healer_ddl.holds_up(sub) OR healer_ddl.worker_is_disabled() THEN
 				PERFORM healer_ddl.start_again(node);
-			ELSIF waited > patience OR silent AND clock_timestamp() NOT BETWEEN recorded - patience AND recorded + patience THEN
+			ELSIF waited > patience
+				OR silent AND clock_timestamp() NOT BETWEEN recorded - patience AND recorded + patience
+			THEN
 				RETURN false;
 			ELSIF silent THEN
 				PERFORM healer_ddl.start_again(node);
@@ -181,7 +196,8 @@ END $$;
 
 -- Carries out a record. A session that has waited in vain waits no more until that LSN has arrived, and leaves the
 -- mark that the Go function term.ParseOvertaken reads.
-CREATE OR REPLACE FUNCTION healer_ddl.keep_order(node text, lsn pg_lsn, recorded timestamptz) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.keep_order(node text, lsn pg_lsn, recorded timestamptz) RETURNS void
+LANGUAGE plpgsql AS $$
 DECLARE
 	origin text := healer_ddl.origins() ->> node;
 	setting text := 'healer_ddl.overtaking_' || origin;
@@ -198,7 +214,9 @@ BEGIN
 	progress := coalesce(pg_replication_origin_progress(origin, false), '0/0');
 	reached := progress >= lsn;
 	IF current_setting(setting, true) <> '' THEN
-		IF reached OR in_vain IS NULL OR progress >= in_vain OR healer_ddl.worker_has_passed(substr(origin, 4)::oid, in_vain) THEN
+		IF reached OR in_vain IS NULL OR progress >= in_vain
+			OR healer_ddl.worker_has_passed(substr(origin, 4)::oid, in_vain)
+		THEN
 			PERFORM set_config(setting, '', false);
 			in_vain := NULL;
 		END IF;

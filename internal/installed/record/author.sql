@@ -24,7 +24,8 @@ BEGIN
 		WHERE evtname IN ('_healer_ddl_start_1', '_healer_ddl_drop_1', '_healer_ddl_end_1') AND evtenabled = 'A');
 END $$;
 
--- Reports whether the running statement is a client's that the triggers attend to, and then makes the caller its author.
+-- Reports whether the running statement is a client's that the triggers attend to,
+-- and then makes the caller its author.
 CREATE OR REPLACE FUNCTION healer_ddl.attend(caller jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
 	IF NOT healer_ddl.active() OR healer_ddl.depth() > 0 OR NOT healer_ddl.knows_callers() THEN
@@ -38,7 +39,8 @@ CREATE OR REPLACE FUNCTION healer_ddl.client_role() RETURNS text LANGUAGE sql AS
 	SELECT healer_ddl.noted('caller')::jsonb ->> 'role'
 $$;
 
--- The role and the settings that decide what a statement means. delegated says that the role is a superuser's stand_in().
+-- The role and the settings that decide what a statement means.
+-- delegated says that the role is a superuser's stand_in().
 CREATE OR REPLACE FUNCTION healer_ddl.author() RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
 	caller jsonb := healer_ddl.noted('caller');
@@ -52,7 +54,8 @@ BEGIN
 	SELECT jsonb_object_agg(name, current_setting(name)) INTO settings FROM unnest(ARRAY[
 		'TimeZone', 'DateStyle', 'IntervalStyle', 'extra_float_digits', 'bytea_output', 'lc_monetary', 'xmloption',
 		'array_nulls', 'transform_null_equals', 'default_table_access_method']) name;
-	settings := settings || jsonb_build_object('search_path', path, 'standard_conforming_strings', caller -> 'conforming');
+	settings := settings
+		|| jsonb_build_object('search_path', path, 'standard_conforming_strings', caller -> 'conforming');
 	RETURN jsonb_build_object(
 		'role', coalesce(stand_in, caller ->> 'role'), 'delegated', stand_in IS NOT NULL, 'settings', settings);
 END $$;

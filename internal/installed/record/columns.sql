@@ -1,13 +1,19 @@
--- PostgreSQL sends an UPDATE as the whole row, so a backfill would undo every UPDATE of another node that its author had not received yet.
--- While a table has a watched column, a backfill therefore says which columns it changes, and the other nodes keep their own values of the
--- rest. The note "filling" has that for the transaction, on both sides: by table, its columns and what note_filling() adds.
+-- PostgreSQL sends an UPDATE as the whole row, so a backfill would undo every UPDATE of another node that its author
+-- had not received yet. While a table has a watched column, a backfill therefore says which columns it changes, and the
+-- other nodes keep their own values of the rest. The note "filling" has that for the transaction, on both sides: by
+-- table, its columns and what note_filling() adds.
 
--- Gives each part of a table the row trigger that does this. It is the last to fire, so it sees what the application's triggers have changed.
+-- Gives each part of a table the row trigger that does this. It is the last to fire, so it sees what the application's
+-- triggers have changed.
 CREATE OR REPLACE FUNCTION healer_ddl.watch_rows(rel regclass) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	part regclass;
 BEGIN
-	FOR part IN SELECT oid FROM pg_class WHERE oid = ANY (ARRAY(SELECT healer_ddl.tree(rel))) AND relkind = 'r' AND oid NOT IN (SELECT healer_ddl.watched_rows()) LOOP
+	FOR part IN
+		SELECT oid FROM pg_class
+		WHERE oid = ANY (ARRAY(SELECT healer_ddl.tree(rel))) AND relkind = 'r'
+			AND oid NOT IN (SELECT healer_ddl.watched_rows())
+	LOOP
 		EXECUTE format('CREATE TRIGGER "~healer_backfill" BEFORE UPDATE ON %s
 			FOR EACH ROW EXECUTE FUNCTION healer_ddl.fill_row()', part);
 		UPDATE pg_trigger SET tgisinternal = true, tgenabled = 'A' WHERE tgrelid = part AND tgname = '~healer_backfill';
@@ -77,14 +83,17 @@ END $$;
 -- Takes that record. Of the origins, the session's own is the one with its progress.
 CREATE OR REPLACE FUNCTION healer_ddl.take_columns(r jsonb) RETURNS void LANGUAGE sql AS $$
 	SELECT healer_ddl.note_filling(rel, r -> 'columns', jsonb_build_object('since', r -> 'since', 'author', (
-		SELECT min(local_id::bigint) FROM pg_replication_origin_status WHERE remote_lsn = pg_replication_origin_session_progress(false))))
+		SELECT min(local_id::bigint) FROM pg_replication_origin_status
+		WHERE remote_lsn = pg_replication_origin_session_progress(false))))
 	FROM to_regclass(r ->> 'table') rel WHERE rel IS NOT NULL
 $$;
 
--- On the author this announces each column before the first row that changes it. On another node it keeps the values of the other columns,
--- unless the row there is the author's own from before its backfills: then it has nothing that the author lacks, and may be the loser of a
--- conflict. It runs with the rights of whoever writes the row.
-CREATE OR REPLACE FUNCTION healer_ddl.fill_row() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+-- On the author this announces each column before the first row that changes it. On another node it keeps the values of
+-- the other columns, unless the row there is the author's own from before its backfills: then it has nothing that the
+-- author lacks, and may be the loser of a conflict. It runs with the rights of whoever writes the row.
+CREATE OR REPLACE FUNCTION healer_ddl.fill_row() RETURNS trigger
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	filling jsonb := healer_ddl.filling(TG_RELID, NULL);
 	columns jsonb := coalesce(filling -> 'columns', '[]');
@@ -97,15 +106,22 @@ BEGIN
 	THEN
 		RETURN NEW;
 	ELSIF NOT healer_ddl.receiving() THEN
-		EXECUTE (SELECT format('SELECT to_jsonb(array_remove(ARRAY[%s], NULL))', string_agg(
-			format('CASE WHEN $3 ? %1$L OR NOT record_image_eq(ROW(($1).%1$I), ROW(($2).%1$I)) THEN %1$L END', attname), ', ' ORDER BY attnum))
-			FROM pg_attribute WHERE attrelid = TG_RELID AND attnum > 0 AND NOT attisdropped AND attgenerated = '') INTO changed USING OLD, NEW, columns;
+		EXECUTE (
+			SELECT format('SELECT to_jsonb(array_remove(ARRAY[%s], NULL))', string_agg(
+				format('CASE WHEN $3 ? %1$L OR NOT record_image_eq(ROW(($1).%1$I), ROW(($2).%1$I)) THEN %1$L END',
+					attname),
+				', ' ORDER BY attnum))
+			FROM pg_attribute WHERE attrelid = TG_RELID AND attnum > 0 AND NOT attisdropped AND attgenerated = '')
+		INTO changed USING OLD, NEW, columns;
 		PERFORM healer_ddl.filling(TG_RELID, changed) WHERE changed IS DISTINCT FROM filling -> 'columns';
 	ELSIF NOT EXISTS (SELECT FROM pg_xact_commit_timestamp_origin(OLD.xmin) c
 		WHERE c.roident::bigint = (filling ->> 'author')::bigint AND c.timestamp < (filling ->> 'since')::timestamptz)
 	THEN
-		EXECUTE (SELECT 'SELECT ' || string_agg(format('($%s).%I', CASE WHEN columns ? attname THEN 2 ELSE 1 END, attname), ', ' ORDER BY attnum)
-			FROM pg_attribute WHERE attrelid = TG_RELID AND attnum > 0 AND NOT attisdropped) INTO NEW USING OLD, NEW;
+		EXECUTE (
+			SELECT 'SELECT ' || string_agg(
+				format('($%s).%I', CASE WHEN columns ? attname THEN 2 ELSE 1 END, attname), ', ' ORDER BY attnum)
+			FROM pg_attribute WHERE attrelid = TG_RELID AND attnum > 0 AND NOT attisdropped)
+		INTO NEW USING OLD, NEW;
 	END IF;
 	RETURN NEW;
 END $$;

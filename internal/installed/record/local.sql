@@ -2,7 +2,9 @@
 
 -- Whether a pattern of schema.local names an object, or something that it belongs to.
 CREATE OR REPLACE FUNCTION healer_ddl.is_local(path text[]) RETURNS boolean LANGUAGE sql STABLE AS $$
-	SELECT EXISTS (SELECT FROM jsonb_array_elements_text(healer_ddl.settings() -> 'local') pattern, generate_series(1, cardinality(path)) n
+	SELECT EXISTS (
+		SELECT FROM jsonb_array_elements_text(healer_ddl.settings() -> 'local') pattern,
+			generate_series(1, cardinality(path)) n
 		WHERE array_to_string(path[:n], '.') LIKE replace(regexp_replace(pattern, '([%_\\])', '\\\1', 'g'), '*', '%'))
 $$;
 
@@ -13,7 +15,8 @@ CREATE OR REPLACE FUNCTION healer_ddl.is_repacking(path text[]) RETURNS boolean 
 $$;
 
 -- Whether an object stays because of what it is, or is called. names is as in pg_identify_object_as_address().
-CREATE OR REPLACE FUNCTION healer_ddl.stays_itself(class oid, names text[]) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.stays_itself(class oid, names text[]) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
 	IF class IN ('pg_type'::regclass, 'pg_constraint'::regclass) AND cardinality(names) = 1 THEN
 		names := parse_ident(names[1], false);
@@ -49,7 +52,8 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.local_foundation(class oid, id oid) RETURNS text LANGUAGE plpgsql STABLE
 SET jit = off AS $$
 BEGIN
-	IF healer_ddl.settings() -> 'local' = '[]' AND pg_my_temp_schema() = 0 AND NOT healer_ddl.is_repacking('{repack}') THEN
+	IF healer_ddl.settings() -> 'local' = '[]' AND pg_my_temp_schema() = 0 AND NOT healer_ddl.is_repacking('{repack}')
+	THEN
 		RETURN NULL;
 	END IF;
 	RETURN (WITH RECURSIVE needed(classid, objid, part) AS (
@@ -59,13 +63,15 @@ BEGIN
 		WHERE object_names[1] !~ '^healer_ddl($|\.)' AND healer_ddl.stays_itself(classid, object_names) LIMIT 1);
 END $$;
 
-CREATE OR REPLACE FUNCTION healer_ddl.stays(class oid, id oid, part integer) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.stays(class oid, id oid, part integer) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
 	RETURN healer_ddl.stays_itself(class, (pg_identify_object_as_address(class, id, part)).object_names)
 		OR healer_ddl.local_foundation(class, id) IS NOT NULL;
 END $$;
 
--- Whether ALTER TABLE does nothing but enable or disable a trigger or a rule that stays. Its event names only the table.
+-- Whether ALTER TABLE does nothing but enable or disable a trigger or a rule that stays.
+-- Its event names only the table.
 CREATE OR REPLACE FUNCTION healer_ddl.switches_local(s healer_ddl.statement, rel oid) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -86,8 +92,11 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.shared_grant(s healer_ddl.statement) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
 	word constant text := '(?:(?:"[^"]*")+|[^\s",.()]+)';
-	parts text[] := regexp_match(s.code, format(
-		'^((?:"[^"]*"|[^"])*\mon\M ?(?:table\M ?|sequence\M ?)?)(%1$s(?: ?[.,] ?%1$s)*)( ?\m(?:to|from)\M.*)$', word), 'i');
+	parts text[] := regexp_match(s.code,
+		format(
+			'^((?:"[^"]*"|[^"])*\mon\M ?(?:table\M ?|sequence\M ?)?)(%1$s(?: ?[.,] ?%1$s)*)( ?\m(?:to|from)\M.*)$',
+			word),
+		'i');
 	shared text;
 	whole boolean;
 BEGIN

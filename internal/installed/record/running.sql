@@ -1,19 +1,21 @@
 -- An event trigger is told what a command has done, but not its text. These functions find that in the string which the
 -- client, a function or a DO block has sent.
 
--- Whether a statement can have fired an event trigger with this tag. Those about roles, databases and other objects of the
--- whole server fire none.
+-- Whether a statement can have fired an event trigger with this tag. Those about roles, databases and other objects of
+-- the whole server fire none.
 CREATE OR REPLACE FUNCTION healer_ddl.fires(code text, tag text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
 	SELECT CASE WHEN tag = 'SELECT INTO' THEN code ~* '^(select|with|\().*(?<!\m(insert|merge) )\minto\M'
 		ELSE code ~* ('^' || split_part(tag, ' ', 1) || '\M')
-			AND code !~* '^(create|alter|drop) (role|user(?! mapping (for|if)\M)|group|database|tablespace|event trigger|system)\M'
+			AND code !~* '^(create|alter|drop) '
+				'(role|user(?! mapping (for|if)\M)|group|database|tablespace|event trigger|system)\M'
 			AND code !~* '^(comment|security label( for \S+)?) on (role|database|tablespace|event trigger)\M'
 			AND code !~* '^(grant|revoke)\M(?!.*\mon\M)'
 			AND code !~* '^(grant|revoke)\M.*\mon (database|tablespace|parameter) (?!(to|from)\M|,)' END
 $$;
 
 -- The next statement from an offset on that fits the tag.
-CREATE OR REPLACE FUNCTION healer_ddl.next_statement(source bytea, at integer, tag text) RETURNS healer_ddl.statement LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.next_statement(source bytea, at integer, tag text) RETURNS healer_ddl.statement
+LANGUAGE plpgsql STABLE AS $$
 DECLARE
 	conforming boolean := healer_ddl.noted('caller')::jsonb ->> 'conforming';
 	s healer_ddl.statement;
@@ -29,7 +31,8 @@ BEGIN
 END $$;
 
 -- The statement with a number, among those that fit the tag; among all if that is NULL.
-CREATE OR REPLACE FUNCTION healer_ddl.nth_statement(source bytea, n integer, tag text) RETURNS healer_ddl.statement LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.nth_statement(source bytea, n integer, tag text) RETURNS healer_ddl.statement
+LANGUAGE plpgsql STABLE AS $$
 DECLARE
 	s healer_ddl.statement := ROW(NULL, NULL, 0);
 BEGIN
@@ -41,7 +44,8 @@ BEGIN
 END $$;
 
 -- The running statement of the client's query string. If finished is set, the next call finds the one after it.
-CREATE OR REPLACE FUNCTION healer_ddl.client_statement(tag text, finished boolean) RETURNS healer_ddl.statement LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.client_statement(tag text, finished boolean) RETURNS healer_ddl.statement
+LANGUAGE plpgsql AS $$
 DECLARE
 	source bytea := convert_to(current_query(), getdatabaseencoding());
 	began bigint := extract(epoch FROM statement_timestamp()) * 1000000 + pg_backend_pid();
@@ -67,7 +71,9 @@ END $$;
 
 -- The same for a string that a function runs. An error ends such a string and restores the notes, so they can count
 -- its statements.
-CREATE OR REPLACE FUNCTION healer_ddl.nested_statement(context text, tag text, finished boolean) RETURNS healer_ddl.statement LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.nested_statement(context text, tag text, finished boolean)
+RETURNS healer_ddl.statement
+LANGUAGE plpgsql AS $$
 DECLARE
 	source bytea := convert_to(regexp_replace(substr(context, length('SQL statement "') + 1),
 		'"(\n(PL/\w+ |SQL (statement|function|expression) "|Traceback ).*)?$', ''), getdatabaseencoding());
@@ -76,13 +82,16 @@ DECLARE
 	s healer_ddl.statement := healer_ddl.nth_statement(source, n, tag);
 BEGIN
 	IF finished THEN
-		PERFORM healer_ddl.note(key, CASE WHEN healer_ddl.next_statement(source, s.stop, tag) IS NOT NULL THEN n::text END);
+		PERFORM healer_ddl.note(key,
+			CASE WHEN healer_ddl.next_statement(source, s.stop, tag) IS NOT NULL THEN n::text END);
 	END IF;
 	RETURN s;
 END $$;
 
--- The statement of a function in the language SQL, which the context names without its schema and arguments. NULL if that leaves doubt.
-CREATE OR REPLACE FUNCTION healer_ddl.function_statement(context text, tag text) RETURNS healer_ddl.statement LANGUAGE sql STABLE AS $$
+-- The statement of a function in the language SQL, which the context names without its schema and arguments. NULL if
+-- that leaves doubt.
+CREATE OR REPLACE FUNCTION healer_ddl.function_statement(context text, tag text) RETURNS healer_ddl.statement
+LANGUAGE sql STABLE AS $$
 	SELECT CASE WHEN count(DISTINCT s.sql) = 1 THEN ROW(min(s.sql), min(s.code), 0)::healer_ddl.statement END
 	FROM regexp_match(context, '^SQL function "([^\n]*)" statement (\d+)') called
 	JOIN pg_proc p ON p.proname = called[1] AND p.prolang = (SELECT oid FROM pg_language WHERE lanname = 'sql')
@@ -91,8 +100,9 @@ CREATE OR REPLACE FUNCTION healer_ddl.function_statement(context text, tag text)
 	WHERE healer_ddl.fires(s.code, tag)
 $$;
 
--- Finding a statement takes long, and applications make temporary tables all the time. So the triggers first glance at the text around
--- the running statement: the context of the trigger if a function runs it, or else the client's query string.
+-- Finding a statement takes long, and applications make temporary tables all the time. So the triggers first glance at
+-- the text around the running statement:
+-- the context of the trigger if a function runs it, or else the client's query string.
 CREATE OR REPLACE FUNCTION healer_ddl.text_around(context text) RETURNS text LANGUAGE sql STABLE AS $$
 	SELECT CASE WHEN strpos(context, E'\n') > 0 THEN context ELSE current_query() END
 $$;
@@ -115,13 +125,16 @@ BEGIN
 	IF tag <> 'DROP TABLE' OR NOT healer_ddl.stands_alone(context) OR strpos(context, E'\nSQL function') > 0 THEN
 		RETURN tag = 'CREATE TABLE' AND healer_ddl.all_temporary(context);
 	END IF;
-	dropped := substring(lower(healer_ddl.text_around(context) COLLATE "C") FROM 'drop table (?:if exists )?(\w+);?(?:"\n|$)');
+	dropped := substring(
+		lower(healer_ddl.text_around(context) COLLATE "C") FROM 'drop table (?:if exists )?(\w+);?(?:"\n|$)');
 	RETURN dropped IS NOT NULL AND NOT EXISTS (SELECT FROM pg_class WHERE relname = dropped AND relpersistence = 'p');
 END $$;
 
--- The statement that has fired the trigger; NULL if it cannot be found. The context of an error is the only place that has the text
--- of what a function runs. Its first lines are Healer's own functions.
-CREATE OR REPLACE FUNCTION healer_ddl.running_statement(tag text, finished boolean) RETURNS healer_ddl.statement LANGUAGE plpgsql SET lc_messages = 'C' AS $$
+-- The statement that has fired the trigger; NULL if it cannot be found. The context of an error is the only place that
+-- has the text of what a function runs. Its first lines are Healer's own functions.
+CREATE OR REPLACE FUNCTION healer_ddl.running_statement(tag text, finished boolean) RETURNS healer_ddl.statement
+LANGUAGE plpgsql
+SET lc_messages = 'C' AS $$
 DECLARE
 	context text;
 BEGIN

@@ -1,15 +1,21 @@
 -- The record of a statement, and what goes with it.
 
--- Records a statement. more may have: table, the replicated table that it is about, with the columns that it leaves changed; converted, the
--- columns whose values it converts, with their types before; added, its new columns; unlogged or logged, if it leaves the
--- publications or joins them; indexes, by numbered_indexes(); and new, the tables to publish and to subscribe to. 
-CREATE OR REPLACE FUNCTION healer_ddl.record_statement(sql text, more jsonb DEFAULT '{}') RETURNS uuid LANGUAGE sql AS $$
+-- Records a statement. more may have: table, the replicated table that it is about, with the columns that it leaves
+-- changed; converted, the columns whose values it converts, with their types before; added, its new columns; unlogged
+-- or logged, if it leaves the publications or joins them; indexes, by numbered_indexes(); and new, the tables to
+-- publish and to subscribe to.
+CREATE OR REPLACE FUNCTION healer_ddl.record_statement(sql text, more jsonb DEFAULT '{}') RETURNS uuid
+LANGUAGE sql AS $$
 	SELECT healer_ddl.record_event_triggers();
 	SELECT healer_ddl.emit(jsonb_set(author, '{settings}', (author -> 'settings') || healer_ddl.custom_settings(sql))
-		|| jsonb_build_object('kind', 'statement', 'sql', spelled) || jsonb_strip_nulls(more || jsonb_build_object('roles', healer_ddl.named_roles(spelled),
+		|| jsonb_build_object('kind', 'statement', 'sql', spelled)
+		|| jsonb_strip_nulls(more || jsonb_build_object('roles', healer_ddl.named_roles(spelled),
 			'migration', CASE WHEN healer_ddl.all_write() THEN healer_ddl.migration_name(pg_current_xact_id()::xid) END,
 			'rights', healer_ddl.rights_of(((author || more) ->> 'role')::name, spelled),
-			'owners', CASE WHEN sql ~* '^drop\s+owned\M' THEN (SELECT coalesce(jsonb_object_agg(object, owner), '{}') FROM healer_ddl.owners()) END)))
+			'owners', CASE
+				WHEN sql ~* '^drop\s+owned\M' THEN (
+					SELECT coalesce(jsonb_object_agg(object, owner), '{}') FROM healer_ddl.owners())
+			END)))
 	FROM healer_ddl.author() author, healer_ddl.with_session_user(sql) spelled
 $$;
 
@@ -17,22 +23,28 @@ $$;
 CREATE OR REPLACE FUNCTION healer_ddl.custom_settings(sql text) RETURNS jsonb LANGUAGE sql STABLE AS $$
 	SELECT coalesce(jsonb_strip_nulls(jsonb_object_agg(found[1], current_setting(found[1], true))), '{}')
 	FROM regexp_matches(sql, 'current_setting\s*\(\s*''(\w+(?:\.\w+)+)''', 'gi') m(found)
-	WHERE sql ~* '^alter\s+table\M' AND found[1] !~* '^healer' AND lower(found[1]) NOT IN (SELECT lower(s.name) FROM pg_settings s)
+	WHERE sql ~* '^alter\s+table\M' AND found[1] !~* '^healer'
+		AND lower(found[1]) NOT IN (SELECT lower(s.name) FROM pg_settings s)
 $$;
 
-CREATE OR REPLACE FUNCTION healer_ddl.about(rel regclass, columns text[] DEFAULT NULL) RETURNS jsonb LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.about(rel regclass, columns text[] DEFAULT NULL) RETURNS jsonb
+LANGUAGE sql STABLE AS $$
 	SELECT jsonb_build_object('table', rel::text, 'columns', coalesce(jsonb_object_agg(key, value), '{}'))
 	FROM jsonb_each(healer_ddl.columns_of(rel)) WHERE columns IS NULL OR key = ANY (columns)
 $$;
 
--- Whether it would hold up clients if the apply workers built the index that was just built concurrently: it would block the writers of
--- a large table on their nodes.
+-- Whether it would hold up clients if the apply workers built the index that was just built concurrently: it would
+-- block the writers of a large table on their nodes.
 CREATE OR REPLACE FUNCTION healer_ddl.holds_up_clients(index oid) RETURNS boolean LANGUAGE sql AS $$
-	SELECT pg_relation_size(indrelid) > 16 * 1024 * 1024 AND healer_ddl.all_write() FROM pg_index WHERE indexrelid = index
+	SELECT pg_relation_size(indrelid) > 16 * 1024 * 1024 AND healer_ddl.all_write()
+	FROM pg_index WHERE indexrelid = index
 $$;
 
--- Records any other command. made has the tables that it has made, and rel is the first of its objects if that is a relation.
-CREATE OR REPLACE FUNCTION healer_ddl.record_command(s healer_ddl.statement, tag text, rel regclass, made regclass[]) RETURNS void LANGUAGE plpgsql AS $$
+-- Records any other command. made has the tables that it has made,
+-- and rel is the first of its objects if that is a relation.
+CREATE OR REPLACE FUNCTION healer_ddl.record_command(s healer_ddl.statement, tag text, rel regclass, made regclass[])
+RETURNS void
+LANGUAGE plpgsql AS $$
 DECLARE
 	sql text := s.sql;
 	model oid;
@@ -42,12 +54,15 @@ BEGIN
 			healer_ddl.name_after(s.code, '^create [^(]*\((?:.*, ?)? ?like ?'), healer_ddl.author());
 	END IF;
 	IF s.code ~* '^create (unique )?index concurrently\M' THEN
-		-- An apply worker cannot build concurrently. Agents can, so such an index is left to them, unless later rows may depend on it.
+		-- An apply worker cannot build concurrently. Agents can, so such an index is left to them, unless later rows
+		-- may depend on it.
 		IF s.code !~* '^create unique' AND healer_ddl.holds_up_clients(rel) THEN
 			RETURN;
 		END IF;
 		sql := regexp_replace(sql, '\mconcurrently\M', '', 'i');
-	ELSIF tag = 'ALTER SEQUENCE' AND healer_ddl.settings() -> 'places' <> '0' AND s.code ~* ' (increment|start|restart)\M' THEN
+	ELSIF tag = 'ALTER SEQUENCE' AND healer_ddl.settings() -> 'places' <> '0'
+		AND s.code ~* ' (increment|start|restart)\M'
+	THEN
 		-- each node has numbers of its own
 		RETURN;
 	ELSIF (SELECT relpersistence = 't' FROM pg_class WHERE oid = model) THEN
@@ -60,28 +75,40 @@ BEGIN
 	PERFORM healer_ddl.replicate(t), healer_ddl.keep_identities(t) FROM unnest(made) t;
 END $$;
 
--- The new tables in which an extension keeps its users' rows, if they are to follow the primary and the apply workers can write them.
+-- The new tables in which an extension keeps its users' rows, if they are to follow the primary and the apply workers
+-- can write them.
 CREATE OR REPLACE FUNCTION healer_ddl.configuration_tables(extension oid) RETURNS SETOF oid LANGUAGE sql AS $$
 	SELECT c.oid FROM pg_extension e JOIN pg_class c ON c.oid = ANY (extconfig) JOIN pg_type t ON t.oid = reltype
-	WHERE e.oid = extension AND healer_ddl.settings() @> '{"roles": true}' AND pg_relation_is_publishable(c.oid) AND age(t.xmin) <= 0
+	WHERE e.oid = extension AND healer_ddl.settings() @> '{"roles": true}'
+		AND pg_relation_is_publishable(c.oid) AND age(t.xmin) <= 0
 		AND pg_get_replica_identity_index(c.oid) IS NOT NULL AND healer_ddl.may_become(pg_get_userbyid(relowner))
 $$;
 
--- Ends the script of an extension. Its tables are published if a publication has all tables, and then they have to be received as well.
+-- Ends the script of an extension. Its tables are published if a publication has all tables, and then they have to be
+-- received as well.
 CREATE OR REPLACE FUNCTION healer_ddl.record_extension_tables(extension oid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-	made regclass[] := ARRAY(SELECT objid FROM pg_depend WHERE refclassid = 'pg_extension'::regclass AND refobjid = extension AND classid = 'pg_class'::regclass
-		AND deptype = 'e' AND (EXISTS (SELECT FROM healer_ddl.mesh_publications_of(objid)) OR objid IN (SELECT healer_ddl.configuration_tables(extension)))
-		AND NOT healer_ddl.is_replicated(objid));
+	made regclass[] := ARRAY(
+		SELECT objid FROM pg_depend
+		WHERE refclassid = 'pg_extension'::regclass AND refobjid = extension AND classid = 'pg_class'::regclass
+			AND deptype = 'e'
+			AND (EXISTS (SELECT FROM healer_ddl.mesh_publications_of(objid))
+				OR objid IN (SELECT healer_ddl.configuration_tables(extension)))
+			AND NOT healer_ddl.is_replicated(objid));
 BEGIN
 	PERFORM healer_ddl.record_statement('', jsonb_build_object('script', 'end', 'new', made::text[]));
 	PERFORM healer_ddl.replicate(t) FROM unnest(made) t;
 END $$;
 
--- The tables whose replica identity may have gone with what was dropped. Of an index, the event does not say whose it was.
+-- The tables whose replica identity may have gone with what was dropped.
+-- Of an index, the event does not say whose it was.
 CREATE OR REPLACE FUNCTION healer_ddl.may_have_lost_keys() RETURNS SETOF oid LANGUAGE sql AS $$
-	SELECT to_regclass(format('%I.%I', address_names[1], address_names[2]))::oid FROM pg_event_trigger_dropped_objects() WHERE object_type = 'table constraint' AND NOT is_temporary
-	UNION SELECT oid FROM pg_class WHERE relreplident = 'i' AND EXISTS (SELECT FROM pg_event_trigger_dropped_objects() WHERE object_type = 'index')
+	SELECT to_regclass(format('%I.%I', address_names[1], address_names[2]))::oid
+	FROM pg_event_trigger_dropped_objects()
+	WHERE object_type = 'table constraint' AND NOT is_temporary
+	UNION
+	SELECT oid FROM pg_class
+	WHERE relreplident = 'i' AND EXISTS (SELECT FROM pg_event_trigger_dropped_objects() WHERE object_type = 'index')
 $$;
 
 -- Relations are named anew, because the statement may name some that stay on this node.

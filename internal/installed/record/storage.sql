@@ -1,11 +1,16 @@
 -- record_event_triggers() replaces this function.
 IF to_regprocedure('healer_ddl.recorded_event_triggers()') IS NULL THEN
-	CREATE FUNCTION healer_ddl.recorded_event_triggers() RETURNS jsonb LANGUAGE sql STABLE AS $$SELECT '{}'::pg_catalog.jsonb$$;
+	CREATE FUNCTION healer_ddl.recorded_event_triggers() RETURNS jsonb
+	LANGUAGE sql STABLE AS $$SELECT '{}'::pg_catalog.jsonb$$;
 END IF;
 
 -- What this node's migrations have lately done to a column: added it, updated it, or vacated its name.
 CREATE UNLOGGED TABLE IF NOT EXISTS healer_ddl.recent (
-	relid oid NOT NULL, attnum smallint, deed text NOT NULL, content jsonb, at timestamptz NOT NULL DEFAULT clock_timestamp());
+	relid oid NOT NULL,
+	attnum smallint,
+	deed text NOT NULL,
+	content jsonb,
+	at timestamptz NOT NULL DEFAULT clock_timestamp());
 
 -- When a restore was last ended, in seconds since 2020, and below that 32 bits with the role that had logged in.
 CREATE UNLOGGED SEQUENCE IF NOT EXISTS healer_ddl.restore_ended MINVALUE 0;

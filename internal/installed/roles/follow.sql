@@ -1,5 +1,6 @@
--- Roles and the settings of a database fire no event trigger, so the primary's agent compares them: see the Go package roles. These
--- functions make its changes. They trust neither the agent nor a record, and allow only what role_change_allowed() lists.
+-- Roles and the settings of a database fire no event trigger, so the primary's agent compares them: see the Go package
+-- roles. These functions make its changes.
+-- They trust neither the agent nor a record, and allow only what role_change_allowed() lists.
 
 -- Differs between a database and one into which its dump was loaded. Clones of a server share the first part.
 CREATE OR REPLACE FUNCTION healer_ddl.home() RETURNS text LANGUAGE sql STABLE AS $$
@@ -11,7 +12,8 @@ $$;
 CREATE OR REPLACE FUNCTION healer_ddl.set_followed(reading jsonb) RETURNS void LANGUAGE sql AS $$
 	SELECT healer_ddl.run_own(format(
 		'CREATE OR REPLACE FUNCTION healer_ddl.followed() RETURNS jsonb LANGUAGE sql STABLE AS %L',
-		format('SELECT CASE healer_ddl.home() WHEN %L THEN %L ELSE ''{}'' END::pg_catalog.jsonb', healer_ddl.home(), reading)))
+		format('SELECT CASE healer_ddl.home() WHEN %L THEN %L ELSE ''{}'' END::pg_catalog.jsonb',
+			healer_ddl.home(), reading)))
 $$;
 
 CREATE OR REPLACE FUNCTION healer_ddl.is_local_role(role name) RETURNS boolean LANGUAGE sql STABLE AS $$
@@ -19,9 +21,11 @@ CREATE OR REPLACE FUNCTION healer_ddl.is_local_role(role name) RETURNS boolean L
 		OR starts_with(role, 'healer_apply_')
 $$;
 
--- A role that an apply worker has made has its id in a comment, because the worker must not wait for an agent's transaction.
+-- A role that an apply worker has made has its id in a comment,
+-- because the worker must not wait for an agent's transaction.
 CREATE OR REPLACE FUNCTION healer_ddl.followed_ids() RETURNS jsonb LANGUAGE sql STABLE AS $$
-	SELECT coalesce(jsonb_object_agg(objoid, substr(description, 9)), '{}') || coalesce(healer_ddl.followed() -> 'ids', '{}')
+	SELECT coalesce(jsonb_object_agg(objoid, substr(description, 9)), '{}')
+		|| coalesce(healer_ddl.followed() -> 'ids', '{}')
 	FROM pg_shdescription WHERE classoid = 'pg_authid'::regclass AND description ~ '^healer: \S+/\d+$'
 $$;
 
@@ -34,14 +38,17 @@ CREATE OR REPLACE FUNCTION healer_ddl.powerful_roles() RETURNS SETOF oid LANGUAG
 				'pg_stat_scan_tables', 'pg_signal_backend', 'pg_signal_autovacuum_worker', 'pg_checkpoint',
 				'pg_maintain', 'pg_use_reserved_connections', 'pg_create_subscription')
 		UNION SELECT refobjid FROM pg_shdepend WHERE deptype = 'a' AND refobjid >= 16384
-			AND (classid = 'pg_parameter_acl'::regclass OR classid IN ('pg_proc'::regclass, 'pg_class'::regclass) AND objid < 16384)
+			AND (classid = 'pg_parameter_acl'::regclass
+				OR classid IN ('pg_proc'::regclass, 'pg_class'::regclass) AND objid < 16384)
 		UNION SELECT member FROM pg_auth_members JOIN powerful ON roleid = id)
 	TABLE powerful
 $$;
 
 -- The roles that are only compared.
 CREATE OR REPLACE FUNCTION healer_ddl.guarded_roles() RETURNS oid[] LANGUAGE sql STABLE AS $$
-	SELECT ARRAY(SELECT healer_ddl.powerful_roles() UNION SELECT oid FROM pg_authid WHERE healer_ddl.is_local_role(rolname))
+	SELECT ARRAY(
+		SELECT healer_ddl.powerful_roles()
+		UNION SELECT oid FROM pg_authid WHERE healer_ddl.is_local_role(rolname))
 $$;
 
 -- Whether a role may be given a group or a privilege on the database.
@@ -52,7 +59,9 @@ $$;
 
 -- What only a superuser can read of the roles. A role gets a new version with each ALTER ROLE, even one that changes
 -- nothing. The digest of a SCRAM hash hides its salt, so it does not help to guess the password; that of MD5 would.
-CREATE OR REPLACE FUNCTION healer_ddl.role_secrets() RETURNS jsonb LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.role_secrets() RETURNS jsonb
+LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 	SELECT healer_ddl.followed() || jsonb_build_object('ids', healer_ddl.followed_ids(),
 		'versions', coalesce(jsonb_object_agg(rolname, a.xmin::text), '{}'),
 		'passwords', jsonb_object_agg(rolname, hash) FILTER (WHERE guarded IS NULL),
@@ -69,7 +78,8 @@ SET search_path = pg_catalog, pg_temp AS $$
 	LOCK pg_authid, pg_auth_members, pg_db_role_setting, pg_database IN SHARE ROW EXCLUSIVE MODE
 $$;
 
--- The roles that a statement may name, without the local ones. Those that follow the primary have their id, the others an empty one.
+-- The roles that a statement may name, without the local ones. Those that follow the primary have their id, the others
+-- an empty one.
 CREATE OR REPLACE FUNCTION healer_ddl.named_roles(sql text) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 DECLARE
 	words text := lower(replace(sql, '""', '"') COLLATE "C");
@@ -81,8 +91,8 @@ BEGIN
 			AND healer_ddl.settings() -> 'local_roles' ? rolname IS NOT TRUE);
 END $$;
 
--- Gives that name to the role with that id. A new one has no rights, and cannot log in. A role that was another one on the same primary
--- steps aside, until it gets its own new name or is dropped.
+-- Gives that name to the role with that id. A new one has no rights, and cannot log in. A role that was another one on
+-- the same primary steps aside, until it gets its own new name or is dropped.
 CREATE OR REPLACE FUNCTION healer_ddl.provide_role(role text, id text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	bearer oid := to_regrole(quote_ident(role));
@@ -124,21 +134,30 @@ $$;
 
 -- Whether an error is about one of a record's roles that this node lacks.
 CREATE OR REPLACE FUNCTION healer_ddl.lacks_role(r jsonb, message text) RETURNS boolean LANGUAGE sql STABLE AS $$
-	SELECT EXISTS (SELECT FROM jsonb_object_keys(r -> 'roles') role WHERE to_regrole(quote_ident(role)) IS NULL AND strpos(message, role) > 0)
+	SELECT EXISTS (
+		SELECT FROM jsonb_object_keys(r -> 'roles') role
+		WHERE to_regrole(quote_ident(role)) IS NULL AND strpos(message, role) > 0)
 $$;
 
--- Whether a parameter is one that any user may set, or that only limits or logs. One of a library that is not loaded may be neither.
--- Those that decide who may write would open or close a node behind the agents' back.
+-- Whether a parameter is one that any user may set, or that only limits or logs. One of a library that is not loaded
+-- may be neither. Those that decide who may write would open or close a node behind the agents' back.
 CREATE OR REPLACE FUNCTION healer_ddl.harmless_parameter(parameter text) RETURNS boolean LANGUAGE sql STABLE AS $$
-	SELECT lower(parameter) ~ '^(temp_file_limit|deadlock_timeout|lc_messages|log_\w+|auto_explain\.\w+)$' OR coalesce(
-		(SELECT context = 'user' AND name !~ 'transaction_read_only$' FROM pg_settings WHERE lower(name) = lower(parameter)),
-		parameter ~ '\.' AND parameter !~* '^healer' AND lower(split_part(parameter, '.', 1)) NOT IN (SELECT name FROM pg_available_extensions))
+	SELECT lower(parameter) ~ '^(temp_file_limit|deadlock_timeout|lc_messages|log_\w+|auto_explain\.\w+)$'
+		OR coalesce(
+			(SELECT context = 'user' AND name !~ 'transaction_read_only$'
+				FROM pg_settings WHERE lower(name) = lower(parameter)),
+			parameter ~ '\.' AND parameter !~* '^healer'
+				AND lower(split_part(parameter, '.', 1)) NOT IN (SELECT name FROM pg_available_extensions))
 $$;
 
 -- SET quotes each item of these lists itself.
-CREATE OR REPLACE FUNCTION healer_ddl.parameter_value(parameter text, value text) RETURNS text LANGUAGE sql IMMUTABLE AS $$
-	SELECT coalesce(string_agg(quote_literal(coalesce(replace(item[1], '""', '"'), lower(item[2]))), ', '), quote_literal(value))
-	FROM regexp_matches(value, '"((?:[^"]|"")*)"|([^\s,]+)', 'g') item WHERE parameter IN ('search_path', 'temp_tablespaces', 'local_preload_libraries')
+CREATE OR REPLACE FUNCTION healer_ddl.parameter_value(parameter text, value text) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$
+	SELECT coalesce(
+		string_agg(quote_literal(coalesce(replace(item[1], '""', '"'), lower(item[2]))), ', '),
+		quote_literal(value))
+	FROM regexp_matches(value, '"((?:[^"]|"")*)"|([^\s,]+)', 'g') item
+	WHERE parameter IN ('search_path', 'temp_tablespaces', 'local_preload_libraries')
 $$;
 
 -- The list of what Healer's role may change. An empty role stands for all. Their settings are limited to this database,
@@ -160,11 +179,15 @@ RETURNS boolean LANGUAGE sql STABLE AS $$
 $$;
 
 -- The statement for an allowed change of the Go type roles.Change. A NULL value removes.
-CREATE OR REPLACE FUNCTION healer_ddl.role_statement(kind text, role text, name text, grantor text, value text) RETURNS text LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.role_statement(kind text, role text, name text, grantor text, value text)
+RETURNS text
+LANGUAGE sql STABLE AS $$
 	SELECT CASE
 		WHEN kind = 'role' THEN format('DROP ROLE IF EXISTS %I', role)
-		WHEN kind = 'attribute' AND name = 'CONNECTION LIMIT' THEN format('ALTER ROLE %I CONNECTION LIMIT %s', role, coalesce(substring(value FROM '^\d+$'), '-1'))
-		WHEN kind = 'attribute' AND name = 'VALID UNTIL' THEN format('ALTER ROLE %I VALID UNTIL %L', role, coalesce(value, 'infinity'))
+		WHEN kind = 'attribute' AND name = 'CONNECTION LIMIT'
+			THEN format('ALTER ROLE %I CONNECTION LIMIT %s', role, coalesce(substring(value FROM '^\d+$'), '-1'))
+		WHEN kind = 'attribute' AND name = 'VALID UNTIL'
+			THEN format('ALTER ROLE %I VALID UNTIL %L', role, coalesce(value, 'infinity'))
 		WHEN kind = 'attribute' AND name = 'PASSWORD' THEN format('ALTER ROLE %I PASSWORD %L', role, nullif(value, ''))
 		WHEN kind = 'attribute' THEN format('ALTER ROLE %I %s%s', role, CASE WHEN value IS NULL THEN 'NO' END, name)
 		WHEN kind = 'membership' AND value IS NULL THEN format('REVOKE %I FROM %I %s CASCADE', name, role, granted)
@@ -173,16 +196,21 @@ CREATE OR REPLACE FUNCTION healer_ddl.role_statement(kind text, role text, name 
 		WHEN kind = 'privilege' THEN format(CASE
 			WHEN value IS NULL THEN 'REVOKE %s ON DATABASE %I FROM %s CASCADE'
 			WHEN value = 'true' THEN 'GRANT %s ON DATABASE %I TO %s WITH GRANT OPTION'
-			ELSE 'GRANT %1$s ON DATABASE %2$I TO %3$s; REVOKE GRANT OPTION FOR %1$s ON DATABASE %2$I FROM %3$s CASCADE' END, name, current_database(), coalesce(quoted, 'PUBLIC'))
+			ELSE 'GRANT %1$s ON DATABASE %2$I TO %3$s; '
+				'REVOKE GRANT OPTION FOR %1$s ON DATABASE %2$I FROM %3$s CASCADE'
+			END, name, current_database(), coalesce(quoted, 'PUBLIC'))
 		WHEN kind IN ('setting', 'database setting') THEN format('ALTER ROLE %s %s %s', coalesce(quoted, 'ALL'),
 			CASE kind WHEN 'database setting' THEN format('IN DATABASE %I', current_database()) END,
-			CASE WHEN value IS NULL THEN format('RESET %I', name) ELSE format('SET %I = %s', name, healer_ddl.parameter_value(name, value)) END)
+			CASE
+				WHEN value IS NULL THEN format('RESET %I', name)
+				ELSE format('SET %I = %s', name, healer_ddl.parameter_value(name, value))
+			END)
 		END
 	FROM (SELECT quote_ident(nullif(role, '')), 'GRANTED BY ' || quote_ident(nullif(grantor, ''))) q(quoted, granted)
 $$;
 
--- Makes the changes that were copied to role_changes, and returns for each why it has failed, or an empty text. Nothing is logged or
--- counted meanwhile, because a statement may have a password's hash.
+-- Makes the changes that were copied to role_changes, and returns for each why it has failed, or an empty text. Nothing
+-- is logged or counted meanwhile, because a statement may have a password's hash.
 CREATE OR REPLACE FUNCTION healer_ddl.follow_roles(reading jsonb) RETURNS text[] LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET jit = off
 SET log_min_messages = panic SET client_min_messages = error SET pg_stat_statements.track_utility = off AS $$
@@ -215,7 +243,9 @@ BEGIN
 			WHEN lock_not_available OR deadlock_detected OR internal_error THEN
 				IF c.kind <> 'role' OR c.value IS NOT NULL THEN
 					-- the node must not count as up to date when it succeeds the primary
-					RAISE lock_not_available USING MESSAGE = format('another transaction is changing role %I or its settings: %s', c.role, SQLERRM);
+					RAISE lock_not_available USING
+						MESSAGE = format('another transaction is changing role %I or its settings: %s',
+							c.role, SQLERRM);
 				END IF;
 				failures := failures || SQLERRM;
 			WHEN OTHERS THEN failures := failures || SQLERRM;

@@ -1,17 +1,26 @@
--- REASSIGN OWNED fires no event trigger, and DROP OWNED usually follows it at once. A node that ran only the second would drop all that
--- the first was meant to keep. So the record of DROP OWNED says who owns each object that is left.
+-- REASSIGN OWNED fires no event trigger, and DROP OWNED usually follows it at once. A node that ran only the second
+-- would drop all that the first was meant to keep. So the record of DROP OWNED says who owns each object that is left.
 
 -- The replicated objects that have an owner of their own.
 CREATE OR REPLACE FUNCTION healer_ddl.owners() RETURNS TABLE (object text, owner name) LANGUAGE plpgsql STABLE AS $$
 BEGIN
-	RETURN QUERY EXECUTE format($sql$SELECT concat(i.type, ' ', i.identity), pg_get_userbyid(o.owner) FROM (%s) o(class, id, owner), pg_identify_object(class, id, 0) i
-		WHERE CASE WHEN i.type !~ 'index|toast' AND coalesce(i.schema, i.name) !~ '^(pg_|information_schema$)' THEN NOT healer_ddl.stays(class, id, 0) END
-			AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = class AND objid = id AND objsubid = 0 AND deptype = 'i')$sql$,
-		(SELECT string_agg(format('SELECT tableoid, oid, %I FROM %I', attname, relname), ' UNION ALL ') FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
-		WHERE relnamespace = 'pg_catalog'::regnamespace AND relkind = 'r' AND NOT relisshared AND attname ~ 'owner$' AND relname !~ 'largeobject|publication'));
+	RETURN QUERY EXECUTE format(
+		$sql$SELECT concat(i.type, ' ', i.identity), pg_get_userbyid(o.owner)
+			FROM (%s) o(class, id, owner), pg_identify_object(class, id, 0) i
+			WHERE CASE
+					WHEN i.type !~ 'index|toast' AND coalesce(i.schema, i.name) !~ '^(pg_|information_schema$)'
+						THEN NOT healer_ddl.stays(class, id, 0)
+				END
+				AND NOT EXISTS (
+					SELECT FROM pg_depend WHERE classid = class AND objid = id AND objsubid = 0 AND deptype = 'i')$sql$,
+		(SELECT string_agg(format('SELECT tableoid, oid, %I FROM %I', attname, relname), ' UNION ALL ')
+			FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
+			WHERE relnamespace = 'pg_catalog'::regnamespace AND relkind = 'r' AND NOT relisshared
+				AND attname ~ 'owner$' AND relname !~ 'largeobject|publication'));
 END $$;
 
--- Repeats the REASSIGN OWNED that a record shows. If a role's objects have met different fates, the link stops until agents have copied them.
+-- Repeats the REASSIGN OWNED that a record shows. If a role's objects have met different fates, the link stops until
+-- agents have copied them.
 CREATE OR REPLACE FUNCTION healer_ddl.reassign_owned(r jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	role name;
@@ -23,16 +32,23 @@ BEGIN
 			AND owner NOT IN (SELECT value FROM jsonb_each_text(r -> 'owners')) GROUP BY owner
 	LOOP
 		IF cardinality(heirs) > 1 THEN
-			RAISE wrong_object_type USING MESSAGE = format('objects of the role %I have another owner on the node that ran the statement', role);
+			RAISE wrong_object_type USING
+				MESSAGE = format('objects of the role %I have another owner on the node that ran the statement', role);
 		END IF;
-		PERFORM healer_ddl.run(r ->> 'role', format('REASSIGN OWNED BY %I TO %I', role, heirs[1])) WHERE heirs[1] IS NOT NULL;
+		PERFORM healer_ddl.run(r ->> 'role', format('REASSIGN OWNED BY %I TO %I', role, heirs[1]))
+		WHERE heirs[1] IS NOT NULL;
 	END LOOP;
 END $$;
 
--- On another node SESSION_USER is the subscription's owner. This spells it out where it names a role, and is no expression.
+-- On another node SESSION_USER is the subscription's owner.
+-- This spells it out where it names a role, and is no expression.
 CREATE OR REPLACE FUNCTION healer_ddl.with_session_user(sql text) RETURNS text LANGUAGE sql STABLE AS $$
-	SELECT CASE WHEN sql ~* '^(grant|revoke|drop\s+owned|alter\s+default)\M' THEN regexp_replace(sql, '(?<![".])\msession_user\M', role, 'gi')
-		WHEN sql ~* '^(alter|create\s+(schema|policy|user)|drop\s+user)\M' THEN regexp_replace(sql, '\m(to|authorization|for)\s+session_user\M', '\1 ' || role, 'gi')
-		ELSE sql END
+	SELECT CASE
+		WHEN sql ~* '^(grant|revoke|drop\s+owned|alter\s+default)\M'
+			THEN regexp_replace(sql, '(?<![".])\msession_user\M', role, 'gi')
+		WHEN sql ~* '^(alter|create\s+(schema|policy|user)|drop\s+user)\M'
+			THEN regexp_replace(sql, '\m(to|authorization|for)\s+session_user\M', '\1 ' || role, 'gi')
+		ELSE sql
+	END
 	FROM replace(quote_ident(session_user), '\', '\\') role
 $$;

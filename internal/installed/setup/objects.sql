@@ -23,7 +23,8 @@ BEGIN
 		END;
 		PERFORM pg_sleep(0.01);
 	END LOOP;
-	RAISE lock_not_available USING MESSAGE = 'healer: nothing is installed, because healer_ddl has been in use for 30 s',
+	RAISE lock_not_available USING
+		MESSAGE = 'healer: nothing is installed, because healer_ddl has been in use for 30 s',
 		DETAIL = format('These processes use it: %s.', array_to_string(holders, ', ', 'a prepared transaction')),
 		HINT = 'Run this again when their transactions have ended.';
 END $$;
@@ -34,7 +35,8 @@ DECLARE
 	tables regclass[];
 BEGIN
 	SELECT array_agg(oid) INTO tables FROM pg_class
-	WHERE relnamespace = 'healer_ddl'::regnamespace AND relname = ANY (names) AND relkind = 'r' AND relname <> 'journal';
+	WHERE relnamespace = 'healer_ddl'::regnamespace AND relname = ANY (names) AND relkind = 'r'
+		AND relname <> 'journal';
 	IF tables IS NOT NULL THEN
 		PERFORM healer_ddl.lock_when_free(tables, 'ACCESS EXCLUSIVE', false);
 		EXECUTE 'DROP TABLE ' || array_to_string(tables, ', ');
@@ -86,7 +88,9 @@ END $$;
 -- The commands that give Healer's tables their triggers and options. exclusive says that one needs the strongest lock.
 CREATE OR REPLACE FUNCTION healer_ddl.table_commands() RETURNS TABLE (rel regclass, exclusive boolean, command text)
 LANGUAGE sql AS $$
-	WITH tables AS (SELECT oid::regclass AS rel, * FROM pg_class WHERE relnamespace = 'healer_ddl'::regnamespace AND relkind = 'r'),
+	WITH tables AS (
+		SELECT oid::regclass AS rel, * FROM pg_class
+		WHERE relnamespace = 'healer_ddl'::regnamespace AND relkind = 'r'),
 	wanted AS (
 		SELECT rel, name, type, to_regproc('healer_ddl.' || name)::oid AS function, form FROM tables JOIN (VALUES
 			('^journal$', 'refuse_forgery', 7, 'TRIGGER %s BEFORE INSERT ON %s FOR EACH ROW'),
@@ -106,7 +110,8 @@ LANGUAGE sql AS $$
 	-- Clients write to these all the time, and would wait while autovacuum shortens them.
 	UNION ALL SELECT rel, false, format('ALTER TABLE %s SET (vacuum_truncate = false)', rel)
 	FROM tables WHERE relname IN ('journal', 'notes') AND 'vacuum_truncate=false' = ANY (reloptions) IS NOT TRUE
-	-- Operators give every table without a key this identity, often by a loop on one node. So that changes nothing here.
+	-- Operators give every table without a key this identity, often by a loop on one node.
+	-- So that changes nothing here.
 	UNION ALL SELECT rel, true, format('ALTER TABLE %s REPLICA IDENTITY FULL', rel)
 	FROM tables WHERE relreplident = 'n'
 		OR relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = rel AND indisprimary)

@@ -9,7 +9,8 @@ CREATE OR REPLACE FUNCTION healer_ddl.dumping_roles() RETURNS SETOF oid LANGUAGE
 			AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (c.tableoid, c.oid, 'e'))),
 	readers AS (
 		SELECT r.oid FROM pg_roles r
-		WHERE (rolname = 'pg_database_owner' OR EXISTS (TABLE tables) AND NOT pg_has_role(r.oid, 'pg_read_all_data', 'USAGE'))
+		WHERE (rolname = 'pg_database_owner'
+				OR EXISTS (TABLE tables) AND NOT pg_has_role(r.oid, 'pg_read_all_data', 'USAGE'))
 			AND NOT EXISTS (SELECT FROM tables t WHERE NOT healer_ddl.may_read(r.oid, t.oid)))
 	SELECT r.oid FROM readers r
 	WHERE NOT EXISTS (SELECT FROM readers g WHERE g.oid <> r.oid AND pg_has_role(r.oid, g.oid, 'USAGE'))
@@ -30,7 +31,9 @@ RETURNS TABLE (name text, privilege text, grantee oid, optional boolean) LANGUAG
 			'EXECUTE', agents, false),
 		('{role_secrets, lock_roles, follow_roles}', 'EXECUTE', agents, true),
 		('{role_changes}', 'INSERT', agents, true),
-		(ARRAY(SELECT relname::text FROM pg_class WHERE relnamespace = 'healer_ddl'::regnamespace AND relname <> 'journal'),
+		(ARRAY(
+				SELECT relname::text FROM pg_class
+				WHERE relnamespace = 'healer_ddl'::regnamespace AND relname <> 'journal'),
 			'SELECT', ARRAY(SELECT healer_ddl.dumping_roles()), false)
 	) w(names, privilege, grantees, optional), unnest(names) name, unnest(grantees) grantee
 $$;
@@ -40,7 +43,8 @@ RETURNS TABLE (kind text, name name, identity text, owner oid, acl aclitem[]) LA
 	SELECT 'SCHEMA', nspname, 'healer_ddl', nspowner, nspacl FROM pg_namespace WHERE nspname = 'healer_ddl'
 	UNION ALL SELECT 'ROUTINE', proname, oid::regprocedure::text, proowner, coalesce(proacl, acldefault('f', proowner))
 	FROM pg_proc WHERE pronamespace = 'healer_ddl'::regnamespace
-	UNION ALL SELECT CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, relname, oid::regclass::text, relowner, relacl
+	UNION ALL
+	SELECT CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, relname, oid::regclass::text, relowner, relacl
 	FROM pg_class WHERE relnamespace = 'healer_ddl'::regnamespace AND relkind IN ('r', 'S')
 $$;
 
@@ -65,9 +69,11 @@ BEGIN
 			FROM objects JOIN healer_ddl.wanted_privileges(agents) USING (name)
 			WHERE grantee <> owner AND (kind = 'ROUTINE') = (privilege = 'EXECUTE')),
 		present AS (
-			SELECT kind, identity, privilege_type AS privilege, grantee, grantor FROM objects, aclexplode(nullif(acl, '{}'))
+			SELECT kind, identity, privilege_type AS privilege, grantee, grantor
+			FROM objects, aclexplode(nullif(acl, '{}'))
 			WHERE grantee <> owner AND NOT (name = 'journal' AND grantee = ANY (agents)))
-		SELECT format(CASE WHEN grantor IS NULL THEN 'GRANT %s ON %s %s TO %s' ELSE 'REVOKE %s ON %s %s FROM %s CASCADE' END,
+		SELECT format(
+			CASE WHEN grantor IS NULL THEN 'GRANT %s ON %s %s TO %s' ELSE 'REVOKE %s ON %s %s FROM %s CASCADE' END,
 			privilege, kind, string_agg(identity, ', '), coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
 		FROM wanted FULL JOIN present USING (kind, identity, privilege, grantee)
 		WHERE optional IS NULL OR grantor IS NULL AND NOT optional

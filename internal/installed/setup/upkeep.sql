@@ -22,29 +22,44 @@ $$;
 -- What an agent has to know to see whether anything is to be done.
 -- Agents of the first two releases install their own objects over these unless they find their hash, in "version" and
 -- "revision". They also do if "disabled" is set, so that leaves out the emergency switch.
-CREATE OR REPLACE FUNCTION healer_ddl.state() RETURNS jsonb LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
-	WITH subscribed AS (SELECT s.subname, s.subowner FROM healer_ddl.subscriptions() j JOIN pg_subscription s ON s.oid = j.id)
+CREATE OR REPLACE FUNCTION healer_ddl.state() RETURNS jsonb
+LANGUAGE sql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+	WITH subscribed AS (
+		SELECT s.subname, s.subowner FROM healer_ddl.subscriptions() j JOIN pg_subscription s ON s.oid = j.id)
 	SELECT jsonb_build_object('version', '7931c673ca8e', 'revision', '6305b287ded6',
 		'number', healer_ddl.version()::integer, 'off', healer_ddl.switched_off(), 'hindrance', healer_ddl.hindrance(),
 		'settings', healer_ddl.settings(), 'place', (SELECT last_value FROM healer_ddl.place),
-		'publications', ARRAY(SELECT pubname FROM healer_ddl.publications_of('healer_ddl.journal'::regclass) WHERE pubinsert AND pubdelete),
-		'subscriptions', ARRAY(SELECT subname FROM subscribed, pg_class c WHERE c.oid = 'healer_ddl.journal'::regclass AND pg_has_role(subowner, c.relowner, 'SET')),
-		'untidy', healer_ddl.untidy(), 'failure', (SELECT last_value FROM healer_ddl.failure), 'read_only', ARRAY(SELECT healer_ddl.unexempt()),
+		'publications', ARRAY(
+			SELECT pubname FROM healer_ddl.publications_of('healer_ddl.journal'::regclass)
+			WHERE pubinsert AND pubdelete),
+		'subscriptions', ARRAY(
+			SELECT subname FROM subscribed, pg_class c
+			WHERE c.oid = 'healer_ddl.journal'::regclass AND pg_has_role(subowner, c.relowner, 'SET')),
+		'untidy', healer_ddl.untidy(),
+		'failure', (SELECT last_value FROM healer_ddl.failure),
+		'read_only', ARRAY(SELECT healer_ddl.unexempt()),
 		'unfit', EXISTS (SELECT FROM healer_ddl.incomparable(NULL)) OR EXISTS (SELECT FROM healer_ddl.misowned()),
 		'unrecorded', healer_ddl.has_unrecorded_event_triggers(), 'unpinned', healer_ddl.unpinned(), 'can_order', true,
-		'disabled', NOT healer_ddl.switched_off()
-			AND (SELECT count(*) <> 7 FROM pg_event_trigger WHERE starts_with(evtname, '_healer_ddl_') AND evtenabled = 'A'))
+		'disabled', NOT healer_ddl.switched_off() AND (
+			SELECT count(*) <> 7 FROM pg_event_trigger WHERE starts_with(evtname, '_healer_ddl_') AND evtenabled = 'A'))
 $$;
 
 CREATE OR REPLACE FUNCTION healer_ddl.untidy() RETURNS boolean LANGUAGE sql STABLE AS $$
 	SELECT EXISTS (SELECT FROM healer_ddl.recent WHERE at < now() - interval '1 hour')
-		OR EXISTS (SELECT * FROM healer_ddl.watched() EXCEPT SELECT relid, attnum FROM healer_ddl.recent WHERE deed = 'added')
-		OR EXISTS (SELECT FROM healer_ddl.idle_rows()) OR EXISTS (SELECT FROM healer_ddl.deletions WHERE at < now() - interval '1 hour')
+		OR EXISTS (
+			SELECT * FROM healer_ddl.watched()
+			EXCEPT SELECT relid, attnum FROM healer_ddl.recent WHERE deed = 'added')
+		OR EXISTS (SELECT FROM healer_ddl.idle_rows())
+		OR EXISTS (SELECT FROM healer_ddl.deletions WHERE at < now() - interval '1 hour')
 		OR EXISTS (SELECT FROM healer_ddl.notes OFFSET 1000)
 $$;
 
--- Forgets what is older than an hour. No client queues behind it: a table that is in use keeps its idle trigger until the next time.
-CREATE OR REPLACE FUNCTION healer_ddl.tidy() RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+-- Forgets what is older than an hour. No client queues behind it: a table that is in use keeps its idle trigger until
+-- the next time.
+CREATE OR REPLACE FUNCTION healer_ddl.tidy() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	muted boolean := healer_ddl.begin_own();
 	w record;
@@ -67,7 +82,9 @@ BEGIN
 END $$;
 
 -- Removes everything, and gives the subscriptions back. A role stays while another database uses it.
-CREATE OR REPLACE FUNCTION healer_ddl.uninstall() RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET client_min_messages = warning AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.uninstall() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET client_min_messages = warning AS $$
 DECLARE
 	name name;
 	r record;
@@ -76,9 +93,18 @@ BEGIN
 	FOR name IN SELECT evtname FROM pg_event_trigger WHERE starts_with(evtname, '_healer_ddl_') LOOP
 		EXECUTE format('DROP EVENT TRIGGER %I', name);
 	END LOOP;
-	PERFORM healer_ddl.set_run_as_owner(subname, false) FROM pg_subscription WHERE obj_description(oid, 'pg_subscription') = 'healer: run_as_owner';
-	FOR r IN SELECT w.oid, w.rolname AS worker, o.rolname AS owner FROM pg_roles w JOIN pg_roles o ON w.rolname = ('healer_apply_' || o.rolname)::name LOOP
-		FOR name IN SELECT subname FROM pg_subscription s JOIN pg_database d ON d.oid = s.subdbid AND d.datname = current_database() WHERE subowner = r.oid LOOP
+	PERFORM healer_ddl.set_run_as_owner(subname, false)
+	FROM pg_subscription
+	WHERE obj_description(oid, 'pg_subscription') = 'healer: run_as_owner';
+	FOR r IN
+		SELECT w.oid, w.rolname AS worker, o.rolname AS owner
+		FROM pg_roles w JOIN pg_roles o ON w.rolname = ('healer_apply_' || o.rolname)::name
+	LOOP
+		FOR name IN
+			SELECT subname FROM pg_subscription s
+			JOIN pg_database d ON d.oid = s.subdbid AND d.datname = current_database()
+			WHERE subowner = r.oid
+		LOOP
 			EXECUTE format('ALTER SUBSCRIPTION %I OWNER TO %I', name, r.owner);
 		END LOOP;
 		BEGIN
@@ -87,11 +113,16 @@ BEGIN
 		END;
 	END LOOP;
 	FOREACH name IN ARRAY healer_ddl.worker_settings() LOOP
-		EXECUTE format('ALTER ROLE %I IN DATABASE %I RESET %s', session_user, current_database(), split_part(name, '=', 1));
+		EXECUTE format('ALTER ROLE %I IN DATABASE %I RESET %s',
+			session_user, current_database(), split_part(name, '=', 1));
 	END LOOP;
 	-- Without CASCADE, so that no view or index of the application goes with them.
-	FOR r IN SELECT opcname, opcintype::regtype AS type FROM pg_opclass WHERE opcnamespace = 'healer_ddl'::regnamespace LOOP
-		EXECUTE format('DROP OPERATOR FAMILY healer_ddl.%I USING hash; DROP OPERATOR healer_ddl.== (%2$s, %2$s)', r.opcname, r.type);
+	FOR r IN
+		SELECT opcname, opcintype::regtype AS type
+		FROM pg_opclass WHERE opcnamespace = 'healer_ddl'::regnamespace
+	LOOP
+		EXECUTE format('DROP OPERATOR FAMILY healer_ddl.%I USING hash; DROP OPERATOR healer_ddl.== (%2$s, %2$s)',
+			r.opcname, r.type);
 	END LOOP;
 	DROP SCHEMA healer_ddl CASCADE;
 END $$;
