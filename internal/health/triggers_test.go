@@ -1,6 +1,7 @@
 package health
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -59,6 +60,27 @@ func TestEveryCauseOfUnrecordedDDL(t *testing.T) {
 			got += f.Detail
 		}
 		if (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestDoctorSaysWhyTheSQLHasToBeInstalled(t *testing.T) {
+	t.Parallel()
+	for want, state := range map[string]journal.State{
+		"ddl_triggers_outdated .* become a superuser.* healer grants": {Version: 3},
+		"ddl_triggers_disabled .*function emit.* healer grants":       {Disabled: true, Damage: []string{"function emit"}},
+		"ddl_triggers_disabled event_triggers=off.* remove that": {
+			Version: installed.Version, Disabled: true, Hindrance: "event_triggers=off is set for role app",
+		},
+	} {
+		f := healthy()
+		f.Servers = map[string]Server{"n1": {Journal: &state}}
+		got := ""
+		for _, found := range triggers(f, topology.NodeState{Name: "n1"}) {
+			got += found.Code + " " + found.Detail + " " + found.Remedy
+		}
+		if !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
