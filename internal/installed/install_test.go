@@ -6,7 +6,9 @@ import (
 
 	"healer/internal/data/migration/journal/journaltest"
 	"healer/internal/installed"
+	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/postgres/grants"
 )
 
 // writtenSQL selects the installed objects whose catalog rows are of a later transaction than $1.
@@ -73,7 +75,7 @@ func TestDisarmedInstallationIsReportedAndMended(t *testing.T) {
 		{"CREATE RULE r AS ON INSERT TO healer_ddl.pending DO INSTEAD NOTHING", "relation pending"},
 		{"DROP TABLE healer_ddl.skipped", "relation skipped"},
 		{"DROP SEQUENCE healer_ddl.requests", "relation requests"},
-		{"COMMENT ON FUNCTION healer_ddl.version IS 'mine'", "more"},
+		{"COMMENT ON FUNCTION healer_ddl.version IS 'mine'; GRANT SELECT (at) ON healer_ddl.recent TO reader", "more"},
 	} {
 		t.Log(c.sql)
 		l.Exec("n1", "SET LOCAL healer.record_ddl = off; "+c.sql)
@@ -84,6 +86,14 @@ func TestDisarmedInstallationIsReportedAndMended(t *testing.T) {
 		if s := l.state(); !s.Records() || l.Text("n1", digests) != whole {
 			t.Fatalf("it is not as it was: %v", s.Damage)
 		}
+	}
+
+	t.Log("what it cannot mend does not become the norm")
+	l.Exec("n1", "ALTER SEQUENCE healer_ddl.requests INCREMENT 1")
+	l.refused("postgres", installed.Script("healer"), "altered the relation requests")
+	l.Exec("n1", "ALTER SEQUENCE healer_ddl.requests INCREMENT 4; DROP FUNCTION healer_ddl.state")
+	if s := l.state(); len(s.Damage) == 0 {
+		t.Errorf("without state(): %+v", s)
 	}
 
 	t.Log("the triggers of a table, and the journal's way")
@@ -118,4 +128,16 @@ func TestSettingsThatDisarmAreReported(t *testing.T) {
 			t.Errorf("after %s: %s", undo, s.WhyDisabled())
 		}
 	}
+}
+
+func TestInstallationRunsNoCodeOfTheOwner(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := lab{Lab: pgtest.NewLab(t, localpg.Options{Nodes: 1, Schema: []string{roles}})}
+	l.run("n1", "app", `CREATE FUNCTION trap(oid, oid) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RAISE ''trapped''; END';
+		CREATE OPERATOR = (FUNCTION = trap, LEFTARG = oid, RIGHTARG = oid);
+		CREATE DOMAIN public.name AS name CHECK (trap(0, 0)); CREATE DOMAIN public.text AS text CHECK (trap(0, 0));
+		CREATE DOMAIN public.jsonb AS jsonb CHECK (trap(0, 0)); ALTER DATABASE app SET search_path = public, pg_catalog`)
+	l.run("n1", "postgres", grants.Script("healer"), installed.Script("healer"), installed.Packed("healer"))
+	l.refused("postgres", "SELECT ''::text", "trapped")
 }

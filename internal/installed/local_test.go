@@ -47,11 +47,7 @@ func TestWhatDependsOnALocalObjectStays(t *testing.T) {
 	l.expect("n2", "to_regclass('numbered') IS NULL", "true")
 }
 
-// repackSQL gives another extension the name and the objects of pg_repack.
-const repackSQL = `BEGIN READ WRITE; SET LOCAL healer.record_ddl = off; CREATE EXTENSION tcn; CREATE SCHEMA repack;
-	CREATE FUNCTION repack.repack_trigger() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
-	ALTER EXTENSION tcn ADD SCHEMA repack; ALTER EXTENSION tcn ADD FUNCTION repack.repack_trigger;
-	UPDATE pg_extension SET extname = 'pg_repack' WHERE extname = 'tcn'; COMMIT`
+const repackSQL = "BEGIN READ WRITE; SET LOCAL healer.record_ddl = off; " + pgtest.Repack + " COMMIT"
 
 func TestRepackStaysOnItsNode(t *testing.T) {
 	pgtest.Exhaustive(t)
@@ -70,4 +66,15 @@ func TestRepackStaysOnItsNode(t *testing.T) {
 	l = superusers(t)
 	l.Everywhere(repackSQL)
 	l.refused("postgres", "CREATE TABLE repack.log_1 (id bigserial PRIMARY KEY)", "would stop replication")
+}
+
+// That is how pg_partman retires a partition.
+func TestDetachedPartitionStaysPublished(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := administered(t)
+	l.migrate("CREATE TABLE log (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE old PARTITION OF log DEFAULT",
+		"ALTER TABLE log DETACH PARTITION old; ALTER PUBLICATION "+l.state().Publications[0]+" DROP TABLE old",
+		"INSERT INTO old VALUES (1)")
+	journaltest.Alike(l.Lab, "n1")
 }

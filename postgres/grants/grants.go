@@ -52,6 +52,10 @@ const RDSReplication = "rds_replication"
 func Statements(role string) []Statement {
 	r, l := schema.QuoteIdent(role), db.QuoteLiteral(role)
 	return []Statement{
+		{
+			"The database's owner can choose these settings, and with them the code that a superuser runs",
+			"SET search_path = pg_catalog, pg_temp; SET standard_conforming_strings = on",
+		},
 		{"What follows is for this node alone", "SET healer.record_ddl = off; SET spock.enable_ddl_replication = off"},
 		{"It has to work on a node that is read-only for clients", "SET default_transaction_read_only = off; SET transaction_read_only = off"},
 		{"It must not wait for other nodes", "SET synchronous_commit = local"},
@@ -80,6 +84,7 @@ func Statements(role string) []Statement {
 		{"To disable and enable the subscriptions, to read and write what they replicate, and to publish it: the rights of the owners. To carry schema changes as an owner: its name, unless it leads to a superuser", owners(r, l)},
 		{"To check the foreign keys between those tables and others: reading the columns of the keys, and locking a parent", related(r, l)},
 		{"To let all sequences go on where those of the last primary have ended", numbers(r, l)},
+		{"The session goes on with its own search path", "RESET search_path"},
 	}
 }
 

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -53,9 +54,12 @@ With --role it needs no configuration file. docs/privileges.md explains each gra
 			}
 			head = fmt.Sprintf("Cluster %s: to be run by a superuser in the database of each of %s", c.Cluster, strings.Join(c.Names(), ", "))
 		}
-		statements, script := grants.Statements(*role), grants.Script(*role)
-		for _, s := range chosenGrants(c, *role, *readable) {
-			statements, script = append(statements, s), script+"\n-- "+s.Why+".\n"+s.SQL+";\n"
+		// The last statement gives up the safe search path.
+		statements := grants.Statements(*role)
+		statements = slices.Insert(statements, len(statements)-1, chosenGrants(c, *role, *readable)...)
+		var script strings.Builder
+		for _, s := range statements {
+			script.WriteString("\n-- " + s.Why + ".\n" + s.SQL + ";\n")
 		}
 		switch {
 		case !grants.Valid(*role):
@@ -65,7 +69,7 @@ With --role it needs no configuration file. docs/privileges.md explains each gra
 		case *out != "text":
 			return Usage(cmd, errors.New("--output "+quote(*out)+": use text or json"))
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "-- %s.\n\n%s", head, script)
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "-- %s.\n%s", head, script.String())
 		return err
 	}
 	return cmd

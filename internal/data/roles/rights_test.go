@@ -50,7 +50,8 @@ func TestStatementKeepsItsAuthorsBriefRights(t *testing.T) {
 			t.Errorf("a record has borrowed %s", group)
 		}
 	}
-	l.Exec("n2", unrecorded+`GRANT EXECUTE ON FUNCTION healer_ddl.applies_for_healer TO PUBLIC;
+	l.Exec("n2", unrecorded+`GRANT EXECUTE ON FUNCTION healer_ddl.applies_for_healer, healer_ddl.is_worker_role,
+		healer_ddl.session_role TO PUBLIC;
 		SET LOCAL ROLE app; CREATE ROLE healer_apply_tenant IN ROLE tenant;
 		SET LOCAL SESSION AUTHORIZATION healer_apply_tenant;
 		DO 'BEGIN ASSERT NOT healer_ddl.applies_for_healer(); END'`)

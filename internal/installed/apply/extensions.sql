@@ -70,7 +70,10 @@ DECLARE
 	opened text;
 	undo text := '';
 BEGIN
-	IF sql !~* '^drop' THEN
+	IF concat(sql, ' ', path) ~* '\m(pg_temp_|pg_toast|healer_ddl)' THEN
+		-- the objects of these schemas are not hidden
+		RAISE insufficient_privilege USING MESSAGE = 'an extension cannot be replicated into that schema';
+	ELSIF sql !~* '^drop' THEN
 		SELECT * INTO files FROM pg_available_extensions WHERE name = extension;
 		IF NOT FOUND THEN
 			RAISE undefined_object USING

@@ -35,15 +35,6 @@ BEGIN
 		AND healer_ddl.is_replicated(rel) AND healer_ddl.settings() -> 'places' = '0';
 END $$;
 
--- Whether the session is in a security-restricted operation, as an apply worker is that has switched to a lesser role.
-CREATE OR REPLACE FUNCTION healer_ddl.restricted() RETURNS boolean LANGUAGE plpgsql AS $$
-BEGIN
-	UNLISTEN healer_ddl;
-	RETURN false;
-EXCEPTION WHEN insufficient_privilege THEN
-	RETURN true;
-END $$;
-
 -- Runs the statement of a record, and reports whether it has. A node may have the change already, because somebody has
 -- made it there too, or may lack an object that only the author had. That is passed over unless rows depend on it; the
 -- agents compare the outcome. So is what a superuser's stand-in may not do. PostgreSQL cancels an autovacuum that holds
@@ -135,43 +126,12 @@ BEGIN
 	END LOOP;
 END $$;
 
--- The statement may have called functions of its role.
--- Nothing of these may run later, with the rights of the subscription's owner.
-CREATE OR REPLACE FUNCTION healer_ddl.clean_session() RETURNS void LANGUAGE plpgsql AS $$
-BEGIN
-	PERFORM set_config('search_path', 'pg_catalog, pg_temp', false);
-	IF EXISTS (SELECT FROM pg_cursors WHERE is_holdable) THEN
-		RAISE insufficient_privilege USING
-			MESSAGE = 'the statement has left a cursor, which would be read with other rights';
-	END IF;
-	IF pg_my_temp_schema() <> 0 AND EXISTS (
-		SELECT FROM pg_type
-		WHERE typnamespace = pg_my_temp_schema() AND typowner <> to_regrole(quote_ident(session_user)))
-	THEN
-		DISCARD TEMP;
-	END IF;
-END $$;
-
--- How many rows this transaction has written to tables with a deferrable trigger that fires for an apply worker.
-CREATE OR REPLACE FUNCTION healer_ddl.deferred_writes() RETURNS numeric LANGUAGE sql AS $$
-	SELECT coalesce(sum(healer_ddl.writes_to(tgrelid)), 0)
-	FROM pg_trigger WHERE tgdeferrable AND tgenabled IN ('A', 'R') AND NOT tgisinternal
-$$;
-
-CREATE OR REPLACE FUNCTION healer_ddl.refuse_deferred(before numeric) RETURNS void LANGUAGE plpgsql AS $$
-BEGIN
-	IF healer_ddl.deferred_writes() <> before THEN
-		RAISE insufficient_privilege USING
-			MESSAGE = 'it writes to a table with a deferrable trigger, which would run with other rights';
-	END IF;
-END $$;
-
 -- Reports whether it has run a statement.
 CREATE OR REPLACE FUNCTION healer_ddl.apply_record(r jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
 	ran boolean := false;
 	loans text;
-	deferred numeric := healer_ddl.deferred_writes();
+	deferred jsonb := healer_ddl.deferred_rows();
 	written jsonb := CASE WHEN r ->> 'script' = 'begin' THEN healer_ddl.writes() END;
 BEGIN
 	IF r -> 'version' <> '1' THEN
@@ -233,9 +193,10 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.apply_enum(r jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
 	sql text := r ->> 'sql';
+	deferred jsonb;
 	parts text[];
 	schemas oid[];
-	deferred numeric;
+	muted boolean;
 	loans text;
 BEGIN
 	IF sql ~* '^(create\s+type\M.*\mas\s+enum|alter\s+type\M.*\madd\s+value)\M' IS NOT TRUE OR r -> 'version' <> '1'
@@ -257,7 +218,8 @@ BEGIN
 	THEN
 		RETURN false;
 	END IF;
-	deferred := healer_ddl.deferred_writes();
+	deferred := healer_ddl.deferred_rows();
+	muted := healer_ddl.mute_event_triggers();
 	PERFORM healer_ddl.end_filling();
 	loans := healer_ddl.lend_rights(r);
 	PERFORM healer_ddl.run(r ->> 'role',
@@ -265,6 +227,7 @@ BEGIN
 		r -> 'settings');
 	PERFORM healer_ddl.refuse_deferred(deferred), healer_ddl.clean_session();
 	EXECUTE loans;
+	PERFORM healer_ddl.unmute_event_triggers() WHERE muted;
 	RETURN true;
 END $$;
 
@@ -305,7 +268,7 @@ $$;
 -- would do so for ever, so it leaves the transaction to an agent.
 CREATE OR REPLACE FUNCTION healer_ddl.apply() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on
+SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET quote_all_identifiers = off
 SET application_name = 'healer: schema change' AS $$
 DECLARE
 	detail text;

@@ -76,6 +76,12 @@ DECLARE
 BEGIN
 	IF NOT pg_has_role(r ->> 'role', (SELECT relowner FROM pg_class WHERE oid = rel), 'USAGE') THEN
 		RAISE insufficient_privilege USING MESSAGE = format('%s does not own %s', r ->> 'role', rel);
+	ELSIF EXISTS (
+		SELECT FROM jsonb_each_text(r -> 'values')
+		WHERE value !~ '^\{("([^"\\]|\\.)*"|(?![nN][uU][lL][lL]\})[^"{}\s]+)\}$')
+	THEN
+		-- the server would crash
+		RAISE invalid_parameter_value USING MESSAGE = 'a default has to be an array with one value';
 	END IF;
 	UPDATE pg_attribute a SET attmissingval = array_in((r -> 'values' ->> here.key)::cstring, a.atttypid, a.atttypmod)
 	FROM jsonb_each_text(healer_ddl.missing_values(rel, ARRAY(SELECT jsonb_object_keys(r -> 'values')))) here

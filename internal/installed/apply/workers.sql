@@ -127,9 +127,9 @@ LANGUAGE sql STABLE AS $$
 				AND NOT EXISTS (
 					SELECT FROM pg_roles r
 					WHERE pg_has_role(o.oid, r.oid, 'MEMBER') AND NOT r.rolsuper
-						AND r.rolname <> session_user AND r.rolname !~ '^(pg_|healer_apply_)'
+						AND r.rolname <> session_user AND r.rolname !~ '^pg_' AND NOT healer_ddl.is_worker_role(r.oid)
 						AND NOT coalesce(healer_ddl.settings() -> 'trust' ? r.rolname, false))
-				AND (o.rolname = session_user OR o.rolname ~ '^healer_apply_')
+				AND (o.rolname = session_user OR healer_ddl.is_worker_role(o.oid))
 				AND (SELECT rolsuper OR rolbypassrls FROM pg_roles WHERE rolname = session_user),
 			obj_description(s.oid, 'pg_subscription') IS NOT DISTINCT FROM 'healer: run_as_owner'
 	) t(safe, marked)
@@ -157,7 +157,7 @@ END $$;
 
 -- For the agents, if state() says that the workers are unfit.
 CREATE OR REPLACE FUNCTION healer_ddl.fit_workers() RETURNS void LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp AS $$
+SET search_path = pg_catalog, pg_temp SET quote_all_identifiers = off AS $$
 DECLARE
 	muted boolean := healer_ddl.begin_own();
 BEGIN

@@ -74,13 +74,19 @@ CREATE OR REPLACE FUNCTION healer_ddl.claim_function(id oid) RETURNS boolean LAN
 $$;
 
 -- Runs a LOCK that has %s for the table. It goes by name, and while it waits, the owner can give that name to a view,
--- through which a superuser would lock any table.
+-- through which a superuser would lock any table. Another table of that owner will do.
 CREATE OR REPLACE FUNCTION healer_ddl.lock_here(rel regclass, command text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	name text := rel;
+	owner oid := (SELECT relowner FROM pg_class WHERE oid = rel);
 BEGIN
+	IF name = rel::oid::text THEN
+		RAISE undefined_table USING MESSAGE = format('healer: the table with OID %s has just been dropped', name);
+	END IF;
 	EXECUTE format(command, name);
-	IF to_regclass(name) IS DISTINCT FROM rel THEN
+	IF to_regclass(name) IS DISTINCT FROM rel AND NOT EXISTS (
+		SELECT FROM pg_class WHERE oid = to_regclass(name) AND relkind IN ('r', 'p') AND relowner = owner)
+	THEN
 		RAISE lock_not_available USING MESSAGE = format('healer: %s was replaced while its lock was awaited', name),
 			HINT = 'Run the transaction again.';
 	END IF;

@@ -15,8 +15,10 @@ DECLARE
 	made uuid := gen_random_uuid();
 	place tid;
 BEGIN
-	IF healer_ddl.catalog_writes() > 0 OR current_setting('track_counts') = 'off' THEN
-		-- this may be called from within the command that alters it
+	IF healer_ddl.catalog_writes() > 0 OR current_setting('track_counts') = 'off'
+		OR pg_replication_origin_session_is_setup()
+	THEN
+		-- this may be called from within the command that alters it, or while no event trigger fires
 		PERFORM healer_ddl.protect_journal();
 	END IF;
 	INSERT INTO healer_ddl.journal VALUES (made, record || '{"version": 1}') RETURNING ctid INTO place;

@@ -58,6 +58,10 @@ DECLARE
 	revoked text;
 BEGIN
 	SELECT pg_get_userbyid(relowner) AS owner, relforcerowsecurity AS forced INTO t FROM pg_class WHERE oid = rel;
+	IF healer_ddl.receiving() AND NOT healer_ddl.may_become(t.owner, session_user) THEN
+		RAISE insufficient_privilege USING
+			MESSAGE = format('the owner of the subscription cannot SET ROLE to the owner of %s', rel);
+	END IF;
 	SELECT string_agg(p, ', ') INTO revoked
 	FROM unnest(CASE WHEN query THEN '{SELECT}' ELSE '{SELECT,INSERT,DELETE}'::text[] END) p
 	WHERE NOT CASE p

@@ -16,6 +16,7 @@ objects(object, definition, owner, acl) AS (
 		SELECT 'relation ' || relname, concat(relkind, relchecks, relrowsecurity,
 			CASE relname WHEN 'journal' THEN relreplident = 'n' ELSE relpersistence = 'u' END,
 			ARRAY(SELECT concat(attname, atttypid, attacl) FROM pg_attribute WHERE attrelid = c.oid ORDER BY attnum),
+			(SELECT ROW(seqincrement, seqmin, seqmax, seqcycle) FROM pg_sequence WHERE seqrelid = c.oid),
 			(SELECT count(*) FROM pg_index WHERE indrelid = c.oid),
 			(SELECT count(*) FROM pg_rewrite WHERE ev_class = c.oid)), NULL::oid, NULL::aclitem[]
 		UNION ALL SELECT 'privileges on ' || relname, '', relowner, relacl WHERE relname <> 'journal'

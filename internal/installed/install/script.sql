@@ -2,15 +2,16 @@ DO $healer$
 -- Installs, upgrades or mends the schema healer_ddl. It changes only what differs, and joins the queue of no table's
 -- lock, so no client waits behind it.
 DECLARE
-	agent name := {{.Agent}};
-	digests_sql constant text := $digests$
+	-- The search path may still be one that the database's owner has chosen.
+	agent pg_catalog.name := {{.Agent}};
+	digests_sql constant pg_catalog.text := $digests$
 {{.Digests}}$digests$;
 	installed integer;
 	-- The digests from the end of the last installation of this version, the present ones, and those in both.
-	manifest jsonb;
-	digests jsonb;
-	intact jsonb;
-	name text;
+	manifest pg_catalog.jsonb;
+	digests pg_catalog.jsonb;
+	intact pg_catalog.jsonb;
+	name pg_catalog.text;
 BEGIN
 SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL client_min_messages = warning;
@@ -25,12 +26,16 @@ THEN
 ELSIF NOT (SELECT rolsuper FROM pg_roles WHERE rolname = current_user) THEN
 	RAISE WARNING 'the event triggers are not installed: that takes a superuser';
 	RETURN;
-ELSIF (SELECT NOT rolsuper FROM pg_namespace JOIN pg_roles r ON r.oid = nspowner WHERE nspname = 'healer_ddl') THEN
-	RAISE 'the schema healer_ddl belongs to a role that is no superuser: drop or rename it';
+ELSIF to_regnamespace('healer_ddl') IS NULL THEN
+	CREATE SCHEMA healer_ddl;
 END IF;
 
--- One installation at a time.
-PERFORM FROM pg_namespace WHERE nspname = 'healer_ddl' FOR NO KEY UPDATE;
+-- The lock lets one installation run at a time.
+PERFORM FROM pg_namespace
+WHERE oid = 'healer_ddl'::regnamespace AND nspowner IN (SELECT oid FROM pg_roles WHERE rolsuper) FOR NO KEY UPDATE;
+IF NOT FOUND THEN
+	RAISE 'the schema healer_ddl belongs to a role that is no superuser: drop or rename it';
+END IF;
 SELECT substring(prosrc FROM $$'([0-9]{1,9})'$$) INTO installed
 FROM pg_proc WHERE oid = to_regproc('healer_ddl.version');
 IF installed > {{.Version}} THEN
@@ -49,7 +54,6 @@ FOR name IN
 LOOP
 	EXECUTE format('ALTER EVENT TRIGGER %I DISABLE', name);
 END LOOP;
-CREATE SCHEMA IF NOT EXISTS healer_ddl;
 -- A replacement cannot change the type of a result.
 IF intact = '{}' THEN
 	DROP FUNCTION IF EXISTS healer_ddl.appliers, healer_ddl.requesters, healer_ddl.note, healer_ddl.descend,
@@ -57,12 +61,11 @@ IF intact = '{}' THEN
 END IF;
 
 {{.Functions}}
-PERFORM healer_ddl.drop_relations(ARRAY(
-	SELECT substr(key, 10) FROM jsonb_object_keys(manifest) key WHERE key ~ '^relation ' AND NOT intact ? key));
+PERFORM healer_ddl.take_tables(manifest - ARRAY(SELECT jsonb_object_keys(intact)), installed < {{.Version}});
 
 {{.Storage}}
 PERFORM healer_ddl.fit_event_triggers(intact);
-PERFORM healer_ddl.fit_tables(installed < {{.Version}});
+PERFORM healer_ddl.fit_tables();
 PERFORM healer_ddl.drop_leftovers(intact);
 PERFORM healer_ddl.protect_journal();
 END IF;
@@ -80,7 +83,10 @@ END IF;
 PERFORM healer_ddl.fit_login_trigger() FROM healer_ddl.login_state() s WHERE s -> 'wanted' <> s -> 'enabled';
 PERFORM healer_ddl.pin_triggers();
 EXECUTE digests_sql INTO digests;
-IF digests <> manifest THEN
+SELECT key INTO name FROM jsonb_each(manifest) WHERE key ~ '^(relation|triggers) ' AND digests -> key <> value;
+IF FOUND THEN
+	RAISE 'healer: somebody has altered the % in healer_ddl', name USING HINT = 'Undo that, and run this again.';
+ELSIF digests <> manifest THEN
 	EXECUTE format('COMMENT ON FUNCTION healer_ddl.version IS %L', jsonb_build_object('{{.Version}}', digests));
 END IF;
 END $healer$

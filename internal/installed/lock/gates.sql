@@ -75,14 +75,15 @@ BEGIN
 	FOR attempt IN 1..30 LOOP
 		PERFORM pg_sleep(0.01 * attempt), pg_stat_clear_snapshot();
 		CONTINUE WHEN NOT EXISTS (SELECT FROM healer_ddl.gates(pg_backend_pid()) WHERE kept OR taken);
-		EXECUTE format('LOCK ONLY %s IN %s EXCLUSIVE MODE', rel, CASE WHEN NOT readable THEN 'ACCESS' END);
+		PERFORM healer_ddl.lock_here(rel,
+			CASE WHEN readable THEN 'LOCK ONLY %s IN EXCLUSIVE MODE' ELSE 'LOCK ONLY %s' END);
 		-- This commits ahead of the clients, so their new rows overtake the migration nowhere, not even on a fenced
 		-- node. But LOCK lets go of a table that was renamed meanwhile, and then the first of them may be faster.
 		PERFORM healer_ddl.come_after(NULL) WHERE NOT readable;
 		EXIT;
 	END LOOP;
 	RETURN true;
-EXCEPTION WHEN undefined_table OR invalid_schema_name THEN
+EXCEPTION WHEN undefined_table OR invalid_schema_name OR lock_not_available THEN
 	PERFORM healer_ddl.come_after(NULL);
 	RETURN true;
 WHEN query_canceled OR deadlock_detected THEN
@@ -197,7 +198,8 @@ BEGIN
 					WHERE pid <> ALL (sealed) OR clock_timestamp() > seen + '5 s';
 				END IF;
 				EXIT WHEN holds AND g.needed IS NOT TRUE;
-				PERFORM healer_ddl.try_briefly(format('LOCK ONLY %s IN ROW SHARE MODE', rel::regclass))
+				PERFORM healer_ddl.try_briefly(
+					format('SELECT healer_ddl.lock_here(%L, %L)', rel, 'LOCK ONLY %s IN ROW SHARE MODE'))
 				FROM unnest(g.new) rel;
 				holds := holds OR FOUND;
 				IF g.pids IS NOT NULL AND healer_ddl.tend_gates(migration, origin, g.pids, sealed, outranks) THEN

@@ -107,6 +107,9 @@ BEGIN
 		coalesce(ordered AND healer_ddl.is_replicated(id)) kept, healer_ddl.order_triggers(id, kept)
 		WHERE wanted <> present AND NOT healer_ddl.switched_off()
 	LOOP
+		-- the owner has taken the name
+		CONTINUE WHEN EXISTS (SELECT FROM pg_trigger
+			WHERE tgrelid = t.id AND tgname ~ '^_healer_(order_|note_deletion)' AND NOT tgisinternal);
 		waits := patient AND NOT EXISTS (SELECT FROM pg_locks JOIN pg_stat_activity USING (pid)
 			WHERE relation = t.id AND xact_start < now() - interval '1 s' AND backend_type <> 'autovacuum worker'
 				AND NOT (t.adds AND mode IN ('AccessShareLock', 'RowShareLock')));

@@ -56,6 +56,7 @@ DECLARE
 	helpers regprocedure[] := ARRAY(
 		SELECT oid FROM pg_proc
 		WHERE s.code ~* '\mtype\M.*\musing\M.*\mpg_temp' AND pronamespace = pg_my_temp_schema() AND prokind = 'f'
+			AND pg_get_userbyid(proowner) = healer_ddl.client_role()
 		ORDER BY oid);
 	added text[];
 	touched text[];
@@ -98,6 +99,8 @@ BEGIN
 	FROM unnest(helpers) h HAVING count(*) > 0;
 	PERFORM healer_ddl.record_bounds_check(partition) WHERE s.code ~* '\m(concurrently|finalize)$';
 	PERFORM healer_ddl.replicate(new);
+	-- pg_partman goes on to take it out of this node's publications, while the other nodes expect its rows
+	INSERT INTO healer_ddl.pending SELECT 'detached', new WHERE new IS NOT NULL AND s.code ~* '\mdetach partition\M';
 	PERFORM healer_ddl.keep_identities(id) FROM unnest(ARRAY[rel, new]) id WHERE id IS NOT NULL;
 	IF logged THEN
 		PERFORM healer_ddl.send_rows(rel, NULL);

@@ -161,6 +161,8 @@ DECLARE
 BEGIN
 	DELETE FROM healer_ddl.pending WHERE ctid = NEW.ctid;
 	PERFORM healer_ddl.share_sequence(NEW.object) WHERE NEW.work = 'sequence';
+	PERFORM healer_ddl.replicate(oid) FROM pg_class
+	WHERE NEW.work = 'detached' AND oid = NEW.object AND NOT healer_ddl.stays(tableoid, oid, 0);
 	PERFORM healer_ddl.check_lock() WHERE NEW.work = 'lock';
 	PERFORM healer_ddl.end_own(muted);
 	RETURN NULL;

@@ -118,12 +118,11 @@ CREATE OR REPLACE FUNCTION healer_ddl.roles_follow() RETURNS boolean LANGUAGE sq
 	SELECT healer_ddl.settings() @> '{"roles": true}' AND healer_ddl.followed() ? 'term'
 $$;
 
--- Whether the session is that of Healer's role, or of a role that exempt_workers() has made. Any other owner of a
--- subscription could feed it records of its own. Only a superuser can make a grant with that grantor and option.
+-- Whether the session is that of one of Healer's roles. Any other owner of a subscription could feed it records of
+-- its own.
 CREATE OR REPLACE FUNCTION healer_ddl.applies_for_healer() RETURNS boolean LANGUAGE sql STABLE AS $$
-	SELECT has_function_privilege(session_user, 'healer_ddl.follow_roles(jsonb)', 'EXECUTE') OR EXISTS (
-		SELECT FROM pg_auth_members WHERE member = to_regrole(quote_ident(session_user)) AND grantor = 10 AND set_option
-			AND session_user = ('healer_apply_' || pg_get_userbyid(roleid))::name)
+	SELECT has_function_privilege(session_user, 'healer_ddl.follow_roles(jsonb)', 'EXECUTE')
+		OR healer_ddl.is_worker_role(healer_ddl.session_role())
 $$;
 
 -- Lets a recorded statement name a role that the agents have not copied yet.

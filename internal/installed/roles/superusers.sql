@@ -11,7 +11,7 @@ BEGIN
 		RETURN NULL;
 	END IF;
 	RETURN (SELECT min(rolname::text) FROM healer_ddl.subscriptions() s JOIN pg_roles r ON r.oid = s.owner
-		WHERE rolname ~ '^healer_apply_' OR has_function_privilege(r.oid, 'healer_ddl.state()', 'EXECUTE'));
+		WHERE healer_ddl.is_worker_role(r.oid) OR healer_ddl.is_agent(r.oid));
 END $$;
 
 -- Whether the server is read-only for clients, whatever this session has set. What a superuser does there is meant to

@@ -9,6 +9,27 @@ CREATE OR REPLACE FUNCTION healer_ddl.worker_settings() RETURNS text[] LANGUAGE 
 	WHERE current_setting(split_part(setting, '=', 1), true) IS NOT NULL
 $$;
 
+-- Whether a role is one that exempt_workers() has made. Any role with CREATEROLE can take such a name, but only a
+-- superuser can make a grant with that grantor and option.
+CREATE OR REPLACE FUNCTION healer_ddl.is_worker_role(role oid) RETURNS boolean LANGUAGE sql STABLE AS $$
+	SELECT EXISTS (SELECT FROM pg_auth_members WHERE member = role AND grantor = 10 AND set_option
+		AND pg_get_userbyid(role) = ('healer_apply_' || pg_get_userbyid(roleid))::name)
+$$;
+
+-- Fails unless the caller could alter these subscriptions by itself.
+CREATE OR REPLACE FUNCTION healer_ddl.check_owner(subscriptions name[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+	other name;
+BEGIN
+	SELECT subname INTO other FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
+	WHERE datname = current_database() AND subname = ANY (subscriptions)
+		AND NOT pg_has_role(session_user, subowner, 'USAGE');
+	IF FOUND THEN
+		RAISE insufficient_privilege USING MESSAGE = format('must be owner of subscription %I', other),
+			HINT = 'Run the SQL of healer grants --readable again.';
+	END IF;
+END $$;
+
 -- With writers: primary the other nodes have default_transaction_read_only, under which an apply worker writes rows,
 -- but its triggers cannot run a command. Only a setting of the subscription's owner exempts the worker, and it would
 -- exempt the clients of that role too. So unless the owner is Healer's own role, the subscription goes to a new role
@@ -20,6 +41,7 @@ DECLARE
 	s record;
 	worker name;
 BEGIN
+	PERFORM healer_ddl.check_owner(subscriptions);
 	FOR s IN
 		SELECT subname, r.* FROM pg_subscription JOIN pg_roles r ON r.oid = subowner
 		WHERE subname = ANY (subscriptions) AND subname IN (SELECT healer_ddl.unexempt())
@@ -110,6 +132,7 @@ SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	owner name := healer_ddl.journal_owner(subscriptions);
 BEGIN
+	PERFORM healer_ddl.check_owner(subscriptions);
 	IF owner IS NULL THEN
 		RAISE object_not_in_prerequisite_state USING
 			MESSAGE = format('the subscriptions %s have different owners: give them to one role', subscriptions);

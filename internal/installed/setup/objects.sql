@@ -29,17 +29,23 @@ BEGIN
 		HINT = 'Run this again when their transactions have ended.';
 END $$;
 
--- Drops tables that somebody has altered, so that they are made anew. A crash would empty them too.
-CREATE OR REPLACE FUNCTION healer_ddl.drop_relations(names text[]) RETURNS void LANGUAGE plpgsql AS $$
+-- Locks all tables that have to change, at once, and drops those that somebody has altered: a crash would empty them
+-- too. An upgrade waits for the migrations that are under way, because these keep their state in another form.
+CREATE OR REPLACE FUNCTION healer_ddl.take_tables(damaged jsonb, upgrade boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-	tables regclass[];
+	altered regclass[];
 BEGIN
-	SELECT array_agg(oid) INTO tables FROM pg_class
-	WHERE relnamespace = 'healer_ddl'::regnamespace AND relname = ANY (names) AND relkind = 'r'
-		AND relname <> 'journal';
-	IF tables IS NOT NULL THEN
-		PERFORM healer_ddl.lock_when_free(tables, 'ACCESS EXCLUSIVE', false);
-		EXECUTE 'DROP TABLE ' || array_to_string(tables, ', ');
+	SELECT array_agg(oid) INTO altered FROM pg_class c
+	WHERE relnamespace = 'healer_ddl'::regnamespace AND relkind = 'r' AND relname <> 'journal' AND (
+		damaged ? ('relation ' || relname) OR relhasrules OR relrowsecurity OR relchecks > 0
+		OR EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attacl IS NOT NULL));
+	PERFORM healer_ddl.lock_when_free(
+		altered || array_agg(DISTINCT rel),
+		CASE WHEN altered IS NOT NULL OR bool_or(exclusive) THEN 'ACCESS EXCLUSIVE' ELSE 'SHARE ROW EXCLUSIVE' END,
+		upgrade IS TRUE)
+	FROM healer_ddl.table_commands();
+	IF altered IS NOT NULL THEN
+		EXECUTE 'DROP TABLE ' || array_to_string(altered, ', ');
 	END IF;
 END $$;
 
@@ -100,7 +106,8 @@ LANGUAGE sql AS $$
 		) w(pattern, name, type, form) ON relname ~ pattern),
 	matched AS (
 		SELECT w.*, t.oid AS id, tgenabled FROM wanted w LEFT JOIN pg_trigger t
-		ON (tgrelid, tgname, tgtype, tgfoid) = (rel, name, type, function) AND tgqual IS NULL)
+		ON (tgrelid, tgname, tgtype, tgfoid) = (rel, name, type, function) AND tgqual IS NULL
+			AND tginitdeferred = (form ~ 'DEFERRED'))
 	SELECT rel, true, format('DROP TRIGGER %I ON %s', tgname, rel) FROM tables JOIN pg_trigger t ON tgrelid = rel
 	WHERE NOT EXISTS (SELECT FROM matched WHERE id = t.oid)
 	UNION ALL SELECT rel, false, format('CREATE ' || form || ' EXECUTE FUNCTION healer_ddl.%1$s()', name, rel)
@@ -119,20 +126,9 @@ LANGUAGE sql AS $$
 	FROM tables WHERE relname <> 'journal' AND relowner NOT IN (SELECT oid FROM pg_roles WHERE rolsuper)
 $$;
 
--- Runs them. An upgrade waits for the migrations that are under way, because these keep their state in another form.
-CREATE OR REPLACE FUNCTION healer_ddl.fit_tables(upgrade boolean) RETURNS void LANGUAGE plpgsql AS $$
-DECLARE
-	work record;
+CREATE OR REPLACE FUNCTION healer_ddl.fit_tables() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-	SELECT array_agg(DISTINCT rel) AS tables, string_agg(command, '; ' ORDER BY ordinality) AS commands,
-		-- nobody else knows a new table
-		bool_or(exclusive AND rel NOT IN (
-			SELECT relation FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'relation' AND mode ~ 'AccessEx')
-		) AS exclusive
-	INTO work FROM healer_ddl.table_commands() WITH ORDINALITY;
-	PERFORM healer_ddl.lock_when_free(
-		work.tables, CASE WHEN work.exclusive THEN 'ACCESS EXCLUSIVE' ELSE 'SHARE ROW EXCLUSIVE' END, upgrade IS TRUE);
-	EXECUTE coalesce(work.commands, '');
+	EXECUTE array_to_string(ARRAY(SELECT command FROM healer_ddl.table_commands()), '; ');
 	-- Up to release 0.7 a setting decided whether this trigger fires. The second update has all sessions read it again.
 	WITH changed AS (
 		UPDATE pg_trigger SET tgqual = NULL WHERE tgfoid = 'healer_ddl.fill_row'::regproc AND tgqual IS NOT NULL

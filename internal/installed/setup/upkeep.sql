@@ -75,7 +75,7 @@ BEGIN
 			PERFORM healer_ddl.lock_here(w.relid, 'LOCK %s NOWAIT');
 			PERFORM healer_ddl.unwatch(w.relid, w.attnum::smallint);
 			PERFORM healer_ddl.unwatch_rows(w.relid) WHERE w.relid NOT IN (SELECT relid FROM healer_ddl.watched());
-		EXCEPTION WHEN lock_not_available THEN
+		EXCEPTION WHEN lock_not_available OR undefined_table THEN
 		END;
 	END LOOP;
 	PERFORM healer_ddl.end_own(muted);
@@ -99,6 +99,7 @@ BEGIN
 	FOR r IN
 		SELECT w.oid, w.rolname AS worker, o.rolname AS owner
 		FROM pg_roles w JOIN pg_roles o ON w.rolname = ('healer_apply_' || o.rolname)::name
+		WHERE pg_has_role(w.oid, o.oid, 'SET')
 	LOOP
 		FOR name IN
 			SELECT subname FROM pg_subscription s

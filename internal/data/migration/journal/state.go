@@ -110,7 +110,9 @@ func (s State) Records() bool { return s.Settings.Record && len(s.Subscriptions)
 // its functions.
 const installedSQL = `SELECT jsonb_build_object('superuser', (SELECT rolsuper FROM pg_roles WHERE rolname = current_user), 'installed', EXISTS (
 	SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace JOIN pg_roles r ON r.oid = n.nspowner
-	WHERE n.nspname = 'healer_ddl' AND p.proname = 'state' AND r.rolsuper AND has_function_privilege(p.oid, 'EXECUTE')))`
+	WHERE n.nspname = 'healer_ddl' AND p.proname = 'state' AND r.rolsuper AND has_function_privilege(p.oid, 'EXECUTE')),
+	'stateless', (SELECT array_agg(proname) = '{version}' FROM pg_proc
+		WHERE proname IN ('state', 'version') AND pronamespace = to_regnamespace('healer_ddl')))`
 
 // stateSQL numbers the objects that have only a hash: those of the first release are version 1, and the others 2.
 const stateSQL = `SELECT jsonb_build_object('number', CASE WHEN s ? 'revision' THEN 2 ELSE 1 END) || s
@@ -127,13 +129,14 @@ func Read(ctx context.Context, s *postgres.Server) (State, error) {
 	var found struct {
 		State
 		Installed bool `json:"installed"`
+		Stateless bool `json:"stateless"`
 	}
 	err := s.JSON(ctx, &found, installedSQL)
 	if err == nil && found.Installed {
 		err = s.JSON(ctx, &found.State, stateSQL)
 	}
-	broken := isBroken(err)
-	if found.Installed && (broken || found.Version == installed.Version) {
+	broken := found.Stateless || found.Installed && isBroken(err)
+	if broken || found.Version == installed.Version {
 		unread := s.JSON(ctx, &found.Damage, installed.DamageSQL())
 		if !broken || len(found.Damage) > 0 {
 			err = unread
