@@ -77,7 +77,8 @@ func TestOtherRolesMayUseOnlyWhatIsListed(t *testing.T) {
 	t.Log("what is listed gives a guest nothing")
 	l.refused("reader", "SELECT healer_ddl.lock_table('salary')", "must be owner")
 	l.refused("reader", `CREATE TEMP VIEW v WITH (security_invoker) AS SELECT FROM salary;
-		SELECT healer_ddl.lock_table('v')`, "is not a table")
+		SELECT healer_ddl.lock_table('v')`, "permission denied for table salary")
+	l.refused("reader", "SELECT healer_ddl.lock_elsewhere('salary')", "has not locked")
 	l.Exec("n1", `INSERT INTO healer_ddl.staged VALUES ('["secret"]')`)
 	l.run("n1", "reader", `DO $$ BEGIN
 		ASSERT healer_ddl.filling('salary'::regclass, '["pin"]') IS NULL AND NOT EXISTS (SELECT healer_ddl.staged_rows());

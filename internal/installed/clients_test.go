@@ -1,6 +1,8 @@
 package installed_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"healer/internal/data/migration/journal/journaltest"
@@ -36,11 +38,11 @@ func TestClientsCodeHasTheClientsRights(t *testing.T) {
 		swap, locker := l.session("n1", "app").PgConn(), l.session("n1", "app").PgConn()
 		l.Must(swap.Exec(t.Context(), `SET healer.record_ddl = off; BEGIN; ALTER TABLE bait RENAME TO gone;
 			CREATE VIEW bait WITH (security_invoker) AS SELECT FROM pg_largeobject`).Close())
-		locking := locker.Exec(t.Context(), "SET healer.record_ddl = off; SELECT healer_ddl.lock_table('bait')")
+		locking := locker.Exec(t.Context(), "ALTER TABLE bait ADD CHECK (true)")
 		l.becomes("n1", "SELECT count(*) FROM pg_locks WHERE NOT granted", "1")
 		l.Must(swap.Exec(t.Context(), "COMMIT").Close())
-		if locking.Close() == nil {
-			t.Error("the view is locked")
+		if err := locking.Close(); !strings.Contains(fmt.Sprint(err), "was replaced") {
+			t.Errorf("the view was locked, and the statement has ended with %v", err)
 		}
 		l.Must(swap.Exec(t.Context(), "DROP VIEW bait; ALTER TABLE gone RENAME TO bait").Close())
 	})
@@ -54,6 +56,18 @@ func TestClientsCodeHasTheClientsRights(t *testing.T) {
 	t.Run("no statement is taken for another", func(t *testing.T) {
 		mesh.with(t).refused("app", "CREATE VIEW a AS SELECT; DISCARD SEQUENCES; CREATE VIEW b AS SELECT", "cannot be found")
 	})
+	t.Run("no value cuts the owner's statement short", func(t *testing.T) {
+		l := mesh.with(t)
+		l.migrate(`CREATE FUNCTION remark(text) RETURNS void SECURITY DEFINER LANGUAGE plpgsql
+			AS $$BEGIN EXECUTE format('COMMENT ON TABLE first IS %L', $1); END$$`)
+		l.run("n1", "reader", `DO $$ BEGIN PERFORM remark(E'a"\nTraceback (b)'); END $$`)
+		l.delivered()
+		l.expect("n2", "obj_description('first'::regclass)", "a\"\nTraceback (b)")
+	})
+	t.Run("lastval stays the client's", func(t *testing.T) {
+		mesh.with(t).migrate("CREATE TEMP SEQUENCE s START 7; SELECT nextval('s')", "ALTER TABLE first ADD CHECK (id > 0)",
+			"DO $$ BEGIN ASSERT lastval() = 7; END $$")
+	})
 	t.Run("a guest records nothing", func(t *testing.T) {
 		l := mesh.with(t)
 		l.Exec("n1", "CREATE ROLE visitor LOGIN") // any record of it would stop the links
@@ -62,7 +76,8 @@ func TestClientsCodeHasTheClientsRights(t *testing.T) {
 			"SELECT lo_create(7); COMMENT ON LARGE OBJECT 7 IS 'x'; ALTER LARGE OBJECT 7 OWNER TO visitor",
 			"CREATE CAST (account AS int) WITH INOUT; DROP CAST (account AS int)",
 			"CREATE DOMAIN pg_temp.d int CONSTRAINT c CHECK (true); ALTER DOMAIN d DROP CONSTRAINT c; DROP DOMAIN d",
-			"CREATE POLICY p ON account; DROP POLICY p ON account", "DROP OWNED BY visitor")
+			"CREATE POLICY p ON account; DROP POLICY p ON account", "DROP OWNED BY visitor",
+			"ALTER SCHEMA public OWNER TO pg_database_owner")
 		l.delivered()
 	})
 	journaltest.Alike(mesh.Lab, "n1")
@@ -95,4 +110,28 @@ func TestEndedRestoreConcernsOnlyItsOwnRole(t *testing.T) {
 	l.expect("n1", follows, "false")
 	l.refused("postgres", restoring, "this restore is ended")
 	l.expect("n1", follows, "true")
+}
+
+func TestOldSnapshotDecidesNothing(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := plainRoles(t, "app")
+	l.migrate("CREATE DOMAIN mine AS jsonb; CREATE TABLE whole (id int) PARTITION BY LIST (id)")
+	const journal = "ALTER TABLE healer_ddl.journal "
+	for _, c := range []struct{ meanwhile, then string }{
+		{journal + "SET (fillfactor = 99)", journal + "ADD CHECK (true) NOT VALID"},
+		{journal + "ALTER record SET STATISTICS 1", journal + "ALTER record TYPE mine"},
+		{"CREATE TABLE new AS SELECT 1 AS n", "ALTER TABLE new ADD r float DEFAULT random()"},
+		{"CREATE TABLE part PARTITION OF whole DEFAULT", "ALTER TABLE whole ADD r float DEFAULT random()"},
+	} {
+		old := l.session("n1", "app").PgConn()
+		l.Must(old.Exec(t.Context(), "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT").Close())
+		l.migrate(c.meanwhile)
+		if err := old.Exec(t.Context(), c.then).Close(); !strings.Contains(fmt.Sprint(err), "40001") {
+			t.Errorf("%s has ended with %v", c.then, err)
+		}
+		l.Must(old.Close(t.Context()))
+	}
+	l.migrate("BEGIN ISOLATION LEVEL REPEATABLE READ; ALTER TABLE new ADD a int; ALTER TABLE new ADD r float DEFAULT random(); COMMIT")
+	journaltest.Alike(l.Lab, "n1")
 }

@@ -88,6 +88,12 @@ func TestDisarmedInstallationIsReportedAndMended(t *testing.T) {
 		}
 	}
 
+	t.Log("a second index, as of REINDEX CONCURRENTLY, is no damage")
+	l.Exec("n1", "CREATE UNIQUE INDEX journal_pkey_ccnew ON healer_ddl.journal (id)")
+	if s := l.state(); !s.Records() {
+		t.Error(s.WhyDisabled())
+	}
+
 	t.Log("what it cannot mend does not become the norm")
 	l.Exec("n1", "ALTER SEQUENCE healer_ddl.requests INCREMENT 1")
 	l.refused("postgres", installed.Script("healer"), "altered the relation requests")

@@ -20,7 +20,7 @@ const writersSettings = "profile: hands_off\nddl_triggers: true"
 const (
 	parcelSchema = appRoles + `create table parcel (id int primary key, hops int not null); reset role`
 	sendSQL      = `insert into parcel values ($1, 0) returning id, hops`
-	passSQL      = `update parcel set hops = hops + 1
+	moveSQL      = `update parcel set hops = hops + 1
 		where id = (select min(id) from parcel where hops < 2 and (id + hops + 1) % 3 = $1) returning id, hops`
 	// takeSQL changes a parcel that another node wrote last, and that no other client is going to wait for.
 	takeSQL = `update parcel set hops = 3 where id = (select max(id) from parcel
@@ -138,7 +138,7 @@ func (w *writersCluster) write(ctx context.Context, place int, done <-chan struc
 	defer tick.Stop()
 	for next := place; ; next += len(w.written) {
 		var id, hops int
-		err := conn.QueryRow(ctx, passSQL, place).Scan(&id, &hops)
+		err := conn.QueryRow(ctx, moveSQL, place).Scan(&id, &hops)
 		if errors.Is(err, pgx.ErrNoRows) {
 			err = conn.QueryRow(ctx, sendSQL, next).Scan(&id, &hops)
 		}

@@ -41,11 +41,18 @@ BEGIN
 	RAISE insufficient_privilege USING MESSAGE = 'only Healer''s event triggers write to healer_ddl.journal';
 END $$;
 
+-- pg_repack treats Healer's tables like all others. Only a superuser can make a function in C.
+CREATE OR REPLACE FUNCTION healer_ddl.is_repack_trigger(t pg_trigger) RETURNS boolean LANGUAGE sql STABLE AS $$
+	SELECT t.tgqual IS NULL
+		AND EXISTS (SELECT FROM pg_proc WHERE oid = t.tgfoid AND prosrc = 'repack_trigger' AND probin IS NOT NULL)
+$$;
+
 -- An apply worker writes as a table's owner, so the journal may belong to a role that is no superuser. emit() writes to
 -- it as a superuser, so that role must not add code to it.
 CREATE OR REPLACE FUNCTION healer_ddl.protect_journal() RETURNS void LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
+	PERFORM healer_ddl.require_current(to_regclass('healer_ddl.journal'));
 	PERFORM FROM pg_class j
 	WHERE oid = to_regclass('healer_ddl.journal') AND relkind = 'r' AND relchecks = 0 AND relreplident <> 'n'
 		AND NOT (relhasrules OR relrowsecurity OR relispartition)
@@ -54,8 +61,10 @@ BEGIN
 			WHERE attrelid = j.oid AND attnum > 0 ORDER BY attnum)
 		AND '{applyAt5,refuse_forgeryAt7}' = ARRAY(
 			SELECT concat(tgname, tgenabled, tgqual, tgfoid = to_regproc(format('healer_ddl.%I', tgname)), tgtype)
-			FROM pg_trigger WHERE tgrelid = j.oid ORDER BY tgname)
-		AND '{t}' = ARRAY(SELECT indisprimary AND indimmediate FROM pg_index WHERE indrelid = j.oid)
+			FROM pg_trigger t WHERE tgrelid = j.oid AND NOT healer_ddl.is_repack_trigger(t) ORDER BY tgname)
+		-- REINDEX CONCURRENTLY makes a second one
+		AND (SELECT bool_or(indisprimary) AND bool_and(indimmediate AND indkey::text = '1' AND indpred IS NULL)
+			FROM pg_index WHERE indrelid = j.oid)
 		AND NOT EXISTS (SELECT FROM pg_statistic_ext WHERE stxrelid = j.oid)
 		AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhrelid = j.oid);
 	IF NOT FOUND THEN

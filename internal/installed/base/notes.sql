@@ -20,7 +20,9 @@ BEGIN
 	END IF;
 	IF content IS NOT NULL THEN
 		RETURN;
-	ELSIF current_setting('transaction_isolation') = 'serializable' THEN
+	ELSIF current_setting('transaction_isolation') = 'serializable'
+		AND current_setting('transaction_read_only') = 'off'
+	THEN
 		INSERT INTO healer_ddl.notes VALUES (now(), own) ON CONFLICT DO NOTHING;
 		IF FOUND THEN
 			content := '{}';
@@ -78,16 +80,3 @@ BEGIN
 	END IF;
 	RAISE insufficient_privilege USING MESSAGE = format('only Healer''s functions write to %s', TG_RELID::regclass);
 END $$;
-
-CREATE OR REPLACE FUNCTION healer_ddl.keeps_snapshot() RETURNS boolean LANGUAGE sql STABLE AS $$
-	SELECT current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
-$$;
-
--- Whether this transaction has written a recent row that it sees. Its subtransactions have later ids than it has.
-CREATE OR REPLACE FUNCTION healer_ddl.is_own(writer xid) RETURNS boolean LANGUAGE sql AS $$
-	SELECT CASE
-		WHEN later >= 0 THEN pg_xact_status((own::text::bigint + later)::text::xid8) = 'in progress'
-		ELSE false
-	END
-	FROM pg_current_xact_id() own, LATERAL (SELECT age(own::xid)::bigint - age(writer)) distance(later)
-$$;

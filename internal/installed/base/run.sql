@@ -57,6 +57,7 @@ DECLARE
 	t record;
 	revoked text;
 BEGIN
+	PERFORM healer_ddl.require_current(rel);
 	SELECT pg_get_userbyid(relowner) AS owner, relforcerowsecurity AS forced INTO t FROM pg_class WHERE oid = rel;
 	IF healer_ddl.receiving() AND NOT healer_ddl.may_become(t.owner, session_user) THEN
 		RAISE insufficient_privilege USING

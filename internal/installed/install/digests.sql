@@ -17,12 +17,12 @@ objects(object, definition, owner, acl) AS (
 			CASE relname WHEN 'journal' THEN relreplident = 'n' ELSE relpersistence = 'u' END,
 			ARRAY(SELECT concat(attname, atttypid, attacl) FROM pg_attribute WHERE attrelid = c.oid ORDER BY attnum),
 			(SELECT ROW(seqincrement, seqmin, seqmax, seqcycle) FROM pg_sequence WHERE seqrelid = c.oid),
-			(SELECT count(*) FROM pg_index WHERE indrelid = c.oid),
+			(SELECT count(DISTINCT concat(indkey, indisunique)) FROM pg_index WHERE indrelid = c.oid),
 			(SELECT count(*) FROM pg_rewrite WHERE ev_class = c.oid)), NULL::oid, NULL::aclitem[]
 		UNION ALL SELECT 'privileges on ' || relname, '', relowner, relacl WHERE relname <> 'journal'
 		UNION ALL SELECT 'triggers on ' || relname, concat(tgname, tgtype, tgenabled, tgqual, tginitdeferred,
 			(SELECT proname FROM pg_proc WHERE oid = tgfoid AND pronamespace = relnamespace)), NULL, NULL
-		FROM pg_trigger WHERE tgrelid = c.oid) part
+		FROM pg_trigger WHERE tgrelid = c.oid AND tgname <> 'repack_trigger') part
 	WHERE (refclassid, refobjid) = ('pg_namespace'::regclass, (TABLE own))
 	UNION ALL SELECT 'event trigger ' || evtname, concat(evtevent, evttags, evtenabled, proname), NULL, NULL
 	FROM pg_event_trigger JOIN pg_proc p ON p.oid = evtfoid

@@ -87,8 +87,14 @@ CREATE OR REPLACE FUNCTION healer_ddl.post_request(needs jsonb) RETURNS integer 
 DECLARE
 	request integer;
 BEGIN
+	BEGIN
+		request := currval('healer_ddl.requests');
+	EXCEPTION WHEN object_not_in_prerequisite_state THEN
+		-- it is the session's first
+	END;
 	LOOP
-		request := nextval('healer_ddl.requests');
+		-- nextval() would change the client's lastval()
+		request := setval('healer_ddl.requests', CASE WHEN request < 2100000000 THEN request + 4 ELSE 2000000000 END);
 		PERFORM FROM jsonb_each_text(needs) WHERE NOT pg_try_advisory_xact_lock_shared(
 			key::oid::integer, request + CASE value WHEN 'share' THEN 1 WHEN 'precaution' THEN 2 ELSE 0 END);
 		-- the last lock says that it is complete
@@ -202,6 +208,7 @@ DECLARE
 	words text[];
 BEGIN
 	needs := needs - (had || tried || '{}');
+	PERFORM healer_ddl.require_current(id::oid) FROM jsonb_object_keys(needs) id;
 	SELECT string_agg(id::oid::regclass::text, ', ') INTO names FROM jsonb_object_keys(needs) id;
 	IF names IS NOT NULL AND healer_ddl.noted('waived') IS NULL THEN
 		-- Rows that arrived after the transaction has copied or updated the table would miss that,

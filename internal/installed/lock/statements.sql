@@ -150,24 +150,35 @@ BEGIN
 	PERFORM healer_ddl.note('begun', 'on');
 END $$;
 
--- LOCK TABLE on all nodes, for a migration that uses a table before its first DDL.
-CREATE OR REPLACE FUNCTION healer_ddl.lock_table(rel regclass) RETURNS void LANGUAGE plpgsql STRICT SECURITY DEFINER
+-- Locks a table on the other nodes, if PostgreSQL has let the caller lock it here.
+CREATE OR REPLACE FUNCTION healer_ddl.lock_elsewhere(rel regclass) RETURNS void
+LANGUAGE plpgsql STRICT SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET quote_all_identifiers = off
 SET jit = off AS $$
-DECLARE
-	role name := healer_ddl.outer_role();
 BEGIN
-	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND pg_has_role(role, relowner, 'USAGE')) THEN
-		RAISE insufficient_privilege USING MESSAGE = format('must be owner of table %s', rel);
-	ELSIF NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND relkind IN ('r', 'p')) THEN
-		-- the tables of a view would be locked with this function's rights
-		RAISE wrong_object_type USING MESSAGE = format('%s is not a table', rel);
+	PERFORM FROM pg_locks WHERE pid = pg_backend_pid() AND relation = rel AND mode = 'ShareUpdateExclusiveLock';
+	IF NOT FOUND THEN
+		RAISE insufficient_privilege USING MESSAGE = format('this transaction has not locked %s', rel);
 	ELSIF healer_ddl.keeps_snapshot() THEN
 		RAISE invalid_transaction_state USING
 			MESSAGE = 'healer_ddl.lock_table needs the isolation level READ COMMITTED',
 			DETAIL = 'The snapshot of this transaction lacks the rows that are written until it has the lock.';
 	END IF;
-	PERFORM healer_ddl.lock_tables(jsonb_build_object(rel::oid, 'exclusive'), false)
-	WHERE healer_ddl.takes_locks(role) AND healer_ddl.has_other_writers(rel);
-	PERFORM healer_ddl.lock_here(rel, 'LOCK %s');
+	PERFORM healer_ddl.lock_tables(jsonb_build_object(rel::oid, 'exclusive'), false) FROM pg_class
+	WHERE oid = rel AND healer_ddl.takes_locks(pg_get_userbyid(relowner)) AND healer_ddl.has_other_writers(rel);
+END $$;
+
+-- LOCK TABLE on all nodes, for a migration that uses a table before its first DDL. It has the caller's rights.
+CREATE OR REPLACE FUNCTION healer_ddl.lock_table(rel regclass) RETURNS void LANGUAGE plpgsql STRICT
+SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	name text := rel;
+BEGIN
+	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND pg_has_role(relowner, 'USAGE')) THEN
+		RAISE insufficient_privilege USING MESSAGE = format('must be owner of table %s', name);
+	END IF;
+	-- this mode lets the rows in flight arrive
+	EXECUTE format('LOCK ONLY %s IN SHARE UPDATE EXCLUSIVE MODE', name);
+	PERFORM healer_ddl.lock_elsewhere(name::regclass);
+	EXECUTE format('LOCK %s', name);
 END $$;

@@ -67,27 +67,31 @@ CREATE OR REPLACE FUNCTION healer_ddl.opts_out(role text) RETURNS boolean LANGUA
 		THEN nullif(current_setting('healer.record_ddl', true), '')::boolean END IS FALSE
 $$;
 
--- Whether a role can neither make nor grant anything but temporary objects.
-CREATE OR REPLACE FUNCTION healer_ddl.is_guest(role text) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+-- Whether a role can neither make nor grant anything but temporary objects, nor can any that it may SET ROLE to. Some
+-- commands succeed even so. They change nothing that others use, and their records could stop a link.
+CREATE OR REPLACE FUNCTION healer_ddl.is_guest(role text) RETURNS boolean LANGUAGE plpgsql STABLE SET jit = off AS $$
 DECLARE
-	id oid := to_regrole(quote_ident(role));
-	schemas oid[] := ARRAY(SELECT oid FROM pg_namespace WHERE nspname !~ '^pg_');
-	grants text := replace('SELECT+, INSERT+, UPDATE+, DELETE+', '+', ' WITH GRANT OPTION');
+	option constant text := ' WITH GRANT OPTION';
+	on_columns text := format('SELECT%1$s, INSERT%1$s, UPDATE%1$s, REFERENCES%1$s', option);
+	on_tables text := format('DELETE%1$s, TRUNCATE%1$s, TRIGGER%1$s', option);
+	schemas oid[];
 BEGIN
-	RETURN NOT has_database_privilege(id, current_database(), 'CREATE') AND NOT EXISTS (
-		SELECT FROM unnest(schemas) s WHERE has_schema_privilege(id, s, 'CREATE, USAGE WITH GRANT OPTION')
-		UNION ALL SELECT FROM pg_class WHERE relnamespace = ANY (schemas) AND has_table_privilege(id, oid, grants)
+	IF has_database_privilege(role::name, current_database(), 'CREATE') THEN
+		RETURN false;
+	END IF;
+	schemas := ARRAY(SELECT oid FROM pg_namespace WHERE nspname !~ '^pg_');
+	RETURN NOT EXISTS (SELECT FROM pg_roles r WHERE pg_has_role(role::name, r.oid, 'SET') AND EXISTS (
+		SELECT FROM unnest(schemas) s WHERE has_schema_privilege(r.oid, s, 'CREATE, USAGE' || option)
+		UNION ALL SELECT FROM pg_class WHERE relnamespace = ANY (schemas) AND CASE relkind
+			WHEN 'S' THEN has_sequence_privilege(r.oid, oid, 'USAGE' || option)
+			ELSE has_table_privilege(r.oid, oid, on_tables) OR has_any_column_privilege(r.oid, oid, on_columns) END
 		UNION ALL SELECT FROM pg_proc
-		WHERE pronamespace = ANY (schemas) AND has_function_privilege(id, oid, 'EXECUTE WITH GRANT OPTION')
+		WHERE pronamespace = ANY (schemas) AND has_function_privilege(r.oid, oid, 'EXECUTE' || option)
 		UNION ALL SELECT FROM pg_type
-		WHERE typnamespace = ANY (schemas) AND has_type_privilege(id, oid, 'USAGE WITH GRANT OPTION')
-		UNION ALL SELECT FROM pg_foreign_server WHERE has_server_privilege(id, oid, 'USAGE'));
+		WHERE typnamespace = ANY (schemas) AND has_type_privilege(r.oid, oid, 'USAGE' || option)
+		UNION ALL SELECT FROM pg_foreign_data_wrapper WHERE has_foreign_data_wrapper_privilege(r.oid, oid, 'USAGE')
+		UNION ALL SELECT FROM pg_foreign_server WHERE has_server_privilege(r.oid, oid, 'USAGE')));
 END $$;
-
--- Whether a command can succeed for a guest. It changes nothing that others use, and its record could stop a link.
-CREATE OR REPLACE FUNCTION healer_ddl.needs_no_right(tag text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
-	SELECT tag IN ('GRANT', 'REVOKE', 'ALTER DEFAULT PRIVILEGES', 'DROP OWNED', 'CREATE EXTENSION')
-$$;
 
 -- Whether the running statement is recorded. What is not is left to the agents, which compare the catalogs. finished
 -- says that it has made its objects.
@@ -99,7 +103,9 @@ DECLARE
 BEGIN
 	IF healer_ddl.opts_out(role) OR tag ~ ' (PUBLICATION|SUBSCRIPTION)$|^REINDEX' THEN
 		RETURN false;
-	ELSIF healer_ddl.needs_no_right(tag) AND healer_ddl.noted('guest')::boolean THEN
+	ELSIF tag !~ '^DROP ' AND healer_ddl.is_guest(role) OR tag = 'DROP OWNED' AND healer_ddl.noted('guest')::boolean
+	THEN
+		-- after a DROP, an owner may have nothing left
 		RAISE NOTICE 'healer: this % stays on this node, because % can neither create nor grant anything', tag, role;
 		RETURN false;
 	ELSIF healer_ddl.withheld() THEN

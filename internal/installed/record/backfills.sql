@@ -58,16 +58,18 @@ SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET l
 DECLARE
 	caller jsonb := healer_ddl.caller();
 	number smallint := TG_ARGV[0];
+	context text;
 	source text;
+	string bytea;
 	-- the start of a condition on the key; without a key it matches nothing
 	by_key text;
 	useless text;
 	s healer_ddl.statement := ROW(NULL, NULL, 0);
 BEGIN
-	GET DIAGNOSTICS source = PG_CONTEXT;
+	GET DIAGNOSTICS context = PG_CONTEXT;
 	source := CASE
-		WHEN strpos(source, E'\n') = 0 THEN current_query()
-		ELSE substring(source
+		WHEN strpos(context, E'\n') = 0 THEN current_query()
+		ELSE substring(context
 			FROM '^[^\n]*?\nSQL statement "(.*?)"(?:\n(?:PL/\w+ |SQL (?:statement|function|expression) ").*)?$')
 	END;
 	SELECT coalesce(
@@ -96,8 +98,10 @@ BEGIN
 	THEN
 		RETURN NULL;
 	END IF;
+	string := CASE WHEN strpos(context, E'\n') = 0 THEN convert_to(source, getdatabaseencoding())
+		ELSE healer_ddl.string_in(substr(context, strpos(context, E'\n') + 1)) END;
 	LOOP
-		s := healer_ddl.next_statement(convert_to(source, getdatabaseencoding()), s.stop, NULL);
+		s := healer_ddl.next_statement(string, s.stop, NULL);
 		EXIT WHEN s.sql IS NULL;
 		CONTINUE WHEN s.code !~* '^(update|with)\M' OR s.code ~* useless;
 		INSERT INTO healer_ddl.recent

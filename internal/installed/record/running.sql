@@ -58,25 +58,47 @@ BEGIN
 		END IF;
 	EXCEPTION WHEN object_not_in_prerequisite_state THEN
 		-- It is the session's first, unless the string has run DISCARD SEQUENCES.
-		IF pg_sequence_last_value('healer_ddl.query_began') = began THEN
+		IF began IN (healer_ddl.noted('query began')::bigint, pg_sequence_last_value('healer_ddl.query_began')) THEN
 			RETURN NULL;
 		END IF;
 	END;
 	s := healer_ddl.next_statement(source, done, tag);
 	IF finished AND s.stop < length(source) THEN
 		PERFORM setval('healer_ddl.query_began', began), setval('healer_ddl.query_done', s.stop);
+		PERFORM healer_ddl.note('query began', began::text);
 	END IF;
 	RETURN s;
 END $$;
 
--- The same for a string that a function runs. An error ends such a string and restores the notes, so they can count
--- its statements.
+-- The string in the first frame of a call stack, which is: SQL statement "string". Nothing is escaped there, so a value
+-- can look like the frame's end. The real one leaves no quote, comment or parenthesis open.
+CREATE OR REPLACE FUNCTION healer_ddl.string_in(context text) RETURNS bytea LANGUAGE plpgsql STABLE AS $$
+DECLARE
+	parts text[] := regexp_split_to_array(substr(context, length('SQL statement "') + 1),
+		'"(?=\n(PL/\w+ |SQL (statement|function|expression) "|Traceback )|$)');
+	conforming boolean := healer_ddl.noted('caller')::jsonb ->> 'conforming';
+	source bytea;
+	at integer;
+BEGIN
+	FOR n IN 1..cardinality(parts) - 1 LOOP
+		source := convert_to(array_to_string(parts[:n], '"') || E'\n;', getdatabaseencoding());
+		at := 0;
+		EXIT WHEN n = cardinality(parts) - 1;
+		WHILE at < length(source) LOOP
+			at := (healer_ddl.statement_at(source, at, conforming)).stop;
+		END LOOP;
+		EXIT WHEN at = length(source);
+	END LOOP;
+	RETURN source;
+END $$;
+
+-- The running statement of a string that a function runs. An error ends such a string and restores the notes, so they
+-- can count its statements.
 CREATE OR REPLACE FUNCTION healer_ddl.nested_statement(context text, tag text, finished boolean)
 RETURNS healer_ddl.statement
 LANGUAGE plpgsql AS $$
 DECLARE
-	source bytea := convert_to(regexp_replace(substr(context, length('SQL statement "') + 1),
-		'"(\n(PL/\w+ |SQL (statement|function|expression) "|Traceback ).*)?$', ''), getdatabaseencoding());
+	source bytea := healer_ddl.string_in(context);
 	key text := md5(context) || CASE tag WHEN 'SELECT INTO' THEN tag ELSE split_part(tag, ' ', 1) END;
 	n integer := coalesce(healer_ddl.noted(key)::integer, 0) + 1;
 	s healer_ddl.statement := healer_ddl.nth_statement(source, n, tag);

@@ -151,7 +151,11 @@ BEGIN
 		RETURN;
 	ELSIF NOT healer_ddl.recorded(s, tag, true) THEN
 		RETURN;
-	ELSIF state IS NULL AND tag ~ '^ALTER TABLE$|EXTENSION' AND s.code !~* '\mconcurrently$' THEN
+	ELSIF tag = 'ALTER TABLE' AND healer_ddl.keeps_snapshot() THEN
+		PERFORM healer_ddl.require_current(id)
+		FROM (SELECT healer_ddl.tree(c.rel) UNION SELECT relid FROM pg_partition_tree(c.rel)) t(id);
+	END IF;
+	IF state IS NULL AND tag ~ '^ALTER TABLE$|EXTENSION' AND s.code !~* '\mconcurrently$' THEN
 		RAISE serialization_failure USING HINT = 'Run the migration again.',
 			MESSAGE = format('healer: the event triggers were switched on or upgraded during this %s', tag);
 	ELSIF tag ~ 'EXTENSION' THEN

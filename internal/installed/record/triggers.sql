@@ -22,7 +22,7 @@ BEGIN
 		RETURN NULL;
 	ELSIF tag IN ('ALTER TABLE', 'CREATE TABLE AS', 'SELECT INTO') OR healer_ddl.nests(tag) THEN
 		RETURN 'prepare';
-	ELSIF tag ~ '^CREATE (FUNCTION|PROCEDURE|AGGREGATE|VIEW)$' OR healer_ddl.needs_no_right(tag) THEN
+	ELSIF tag ~ '^CREATE (FUNCTION|PROCEDURE|AGGREGATE|VIEW)$' OR tag = 'DROP OWNED' THEN
 		RETURN 'note';
 	END IF;
 	RETURN NULL;
@@ -38,6 +38,7 @@ BEGIN
 	IF tag = 'ALTER TABLE' THEN
 		rel := healer_ddl.resolve(
 			healer_ddl.name_after(s.code, '^alter table ?(?:if exists ?)?(?:only\M ?)?'), healer_ddl.author());
+		PERFORM healer_ddl.require_current(rel);
 		state := healer_ddl.shape(rel);
 		PERFORM healer_ddl.make_way(s.code, rel, healer_ddl.client_role());
 		IF s.code ~* '\mset unlogged\M' AND healer_ddl.recorded(s, tag, false) THEN
@@ -48,7 +49,9 @@ BEGIN
 		IF tag ~ 'EXTENSION' AND healer_ddl.recorded(s, tag, false) THEN
 			PERFORM healer_ddl.record_statement(s.sql, '{"script": "begin"}');
 		END IF;
-	ELSIF s.code !~* '(^create|\minto) (global |local )?temp(orary)? ' AND healer_ddl.publishes_unnamed() THEN
+	ELSIF s.code !~* '(^create|\minto) ((global |local )?temp(orary)? |(table )?pg_temp\.)'
+		AND healer_ddl.publishes_unnamed()
+	THEN
 		state := to_jsonb(healer_ddl.announce_table(s, tag)) WHERE healer_ddl.recorded(s, tag, false);
 	END IF;
 	PERFORM healer_ddl.end_own(muted);
@@ -74,12 +77,11 @@ BEGIN
 	ELSIF NOT healer_ddl.attend(caller) THEN
 		PERFORM healer_ddl.descend(1) WHERE healer_ddl.nests(TG_TAG) AND healer_ddl.depth() > 0;
 		RETURN;
-	ELSIF healer_ddl.needs_no_right(TG_TAG) THEN
+	ELSIF TG_TAG = 'DROP OWNED' THEN
 		PERFORM healer_ddl.note('guest', healer_ddl.is_guest(role)::text);
+		RETURN;
 	ELSIF work = 'note' THEN
 		PERFORM healer_ddl.note('oid', healer_ddl.next_oid()::text);
-	END IF;
-	IF work = 'note' THEN
 		RETURN;
 	END IF;
 	s := healer_ddl.running_statement(TG_TAG, false);

@@ -109,7 +109,7 @@ LANGUAGE sql AS $$
 		ON (tgrelid, tgname, tgtype, tgfoid) = (rel, name, type, function) AND tgqual IS NULL
 			AND tginitdeferred = (form ~ 'DEFERRED'))
 	SELECT rel, true, format('DROP TRIGGER %I ON %s', tgname, rel) FROM tables JOIN pg_trigger t ON tgrelid = rel
-	WHERE NOT EXISTS (SELECT FROM matched WHERE id = t.oid)
+	WHERE NOT EXISTS (SELECT FROM matched WHERE id = t.oid) AND NOT healer_ddl.is_repack_trigger(t)
 	UNION ALL SELECT rel, false, format('CREATE ' || form || ' EXECUTE FUNCTION healer_ddl.%1$s()', name, rel)
 	FROM matched WHERE id IS NULL
 	UNION ALL SELECT rel, false, format('ALTER TABLE %s ENABLE ALWAYS TRIGGER %s', rel, name)
