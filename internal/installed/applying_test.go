@@ -21,6 +21,12 @@ func TestStatementLeavesNoSettingInTheWorker(t *testing.T) {
 	l.migrate("SET ROLE app", whenApplied("SET array_nulls = off; SET LOCAL array_nulls TO DEFAULT"), "RESET ROLE",
 		"CREATE TABLE lists (a text[])", "INSERT INTO lists VALUES ('{NULL}')")
 	l.expect("n2", "SELECT a[1] IS NULL FROM lists", "true")
+
+	t.Log("nor in the session of an agent")
+	l.run("n1", "postgres", "SELECT pg_replication_origin_create('agent'), pg_replication_origin_session_setup('agent')",
+		`INSERT INTO healer_ddl.journal VALUES (
+			gen_random_uuid(), '{"kind": "statement", "role": "app", "sql": "SELECT public.side_effect()"}')`,
+		"DO $$ BEGIN ASSERT current_setting('array_nulls')::boolean; END $$")
 }
 
 func TestStatementLeavesNoDeferredTrigger(t *testing.T) {
@@ -29,10 +35,12 @@ func TestStatementLeavesNoDeferredTrigger(t *testing.T) {
 	for code, refusal := range map[string]string{
 		"DROP TRIGGER late ON a; INSERT INTO b VALUES (1)":                   "deferrable trigger",
 		"TRUNCATE a; SET CONSTRAINTS ALL DEFERRED; INSERT INTO a VALUES (1)": "pending trigger events",
+		"INSERT INTO b VALUES (1); ALTER TABLE b DISABLE TRIGGER late":       "pending trigger events",
 	} {
 		l := superusers(t)
 		l.role = "app"
-		l.migrate(`CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY);
+		l.migrate(`CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY) PARTITION BY LIST (id);
+			CREATE TABLE part PARTITION OF b DEFAULT;
 			CREATE FUNCTION late() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
 			CREATE CONSTRAINT TRIGGER late AFTER INSERT ON a DEFERRABLE FOR EACH ROW EXECUTE FUNCTION late();
 			CREATE CONSTRAINT TRIGGER late AFTER INSERT ON b INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION late();
@@ -58,7 +66,7 @@ func TestHealersRoleBecomesNoSuperuser(t *testing.T) {
 			"late": {"backfills": [{"column": "n"}]}, "sql": "DO 'BEGIN RAISE check_violation; END'"}`,
 		"must stay as Healer has made it": `{"kind": "statement", "role": "healer", "sql": "CREATE TRIGGER a BEFORE INSERT ` +
 			`ON healer_ddl.journal EXECUTE FUNCTION public.planted(); SELECT healer_ddl.send_passes()"}`,
-		"with one value": `{"kind": "missing", "role": "app", "table": "public.first", "values": {"note": "{NULL}"}}`,
+		"with one value": `{"kind": "missing", "role": "app", "table": "public.first", "values": {"note": "{NULL,x}"}}`,
 	} {
 		l.refused("healer", `SELECT pg_replication_origin_create(name), pg_replication_origin_session_setup(name)
 				FROM concat('forged ', pg_backend_pid()) name; COMMIT;

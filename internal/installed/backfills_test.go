@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"healer/internal/data/migration/journal/journaltest"
+	"healer/internal/lab/localpg/pgtest"
 )
 
 func TestBackfillsAreWatchedUnnoticed(t *testing.T) {
@@ -71,4 +72,20 @@ func TestCastsThatLeaveLateRowsRight(t *testing.T) {
 	} {
 		l.expect("n1", fmt.Sprintf(`healer_ddl.reads_alike(ROW(NULL, 'ALTER TABLE t ALTER %s', 0), '%s', '%s')`, c.clause, c.was, c.now), c.want)
 	}
+}
+
+// The journal belongs to a lesser role than the subscriptions, so PostgreSQL undoes each setting that a record makes.
+func TestBackfillKeepsTheUpdateOfAThirdNode(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := ordered(t)
+	l.migrate("ALTER TABLE account ADD note text")
+	l.run("n3", "app", "INSERT INTO account VALUES (1, 1)")
+	l.delivered()
+	l.link("n1", "DISABLE")
+	l.run("n1", "app", "UPDATE account SET balance = 2")
+	l.becomes("n2", "SELECT balance FROM account", "2")
+	l.run("n3", "app", "UPDATE account SET note = 'filled'")
+	l.becomes("n2", "SELECT note IS NULL FROM account", "false")
+	l.expect("n2", "SELECT balance FROM account", "2")
 }

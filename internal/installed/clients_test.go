@@ -46,10 +46,14 @@ func TestClientsCodeHasTheClientsRights(t *testing.T) {
 		}
 		l.Must(swap.Exec(t.Context(), "DROP VIEW bait; ALTER TABLE gone RENAME TO bait").Close())
 	})
-	t.Run("a caller cannot keep the owner's function from being recorded", func(t *testing.T) {
+	t.Run("a caller's settings do not count for the owner's function", func(t *testing.T) {
 		l := mesh.with(t)
 		l.migrate("CREATE FUNCTION grow() RETURNS void SECURITY DEFINER LANGUAGE plpgsql AS 'BEGIN CREATE TABLE grown (); END'")
+		l.Everywhere(`SET LOCAL healer.record_ddl = off; SET LOCAL ROLE app; CREATE TABLE checked (n int);
+			CREATE FUNCTION pathless() RETURNS bool LANGUAGE sql AS 'SELECT true FROM first';
+			ALTER TABLE checked ADD CHECK (pathless())`)
 		l.run("n1", "reader", "SET healer.record_ddl = off; SELECT grow()")
+		l.expect("n1", "SELECT proconfig IS NULL FROM pg_proc WHERE proname = 'pathless'", "true")
 		l.delivered()
 		l.expect("n2", "SELECT tableowner FROM pg_tables WHERE tablename = 'grown'", "app")
 	})

@@ -63,6 +63,7 @@ func TestTriggersDoNoHarm(t *testing.T) {
 		l.Everywhere("CREATE ROLE leaver; GRANT CREATE ON DATABASE app TO leaver")
 		l.migrate(`SET ROLE leaver; CREATE SCHEMA left_behind; CREATE EXTENSION citext SCHEMA left_behind; CREATE TYPE left_behind.span AS RANGE (subtype = float8);
 			CREATE TABLE left_behind.work (id serial PRIMARY KEY, name left_behind.citext); INSERT INTO left_behind.work (name) VALUES ('kept')`)
+		l.refused("postgres", "BEGIN ISOLATION LEVEL REPEATABLE READ; DROP OWNED BY leaver", "needs the isolation level")
 		l.migrate("REASSIGN OWNED BY leaver TO postgres; DROP OWNED BY leaver")
 		l.expect("n2", "SELECT name FROM left_behind.work", "kept")
 		l.Everywhere("DROP ROLE leaver")
@@ -72,6 +73,8 @@ func TestTriggersDoNoHarm(t *testing.T) {
 		l.migrate("SET SESSION AUTHORIZATION app; CREATE SCHEMA AUTHORIZATION SESSION_USER; CREATE TABLE app.seen (who name DEFAULT SESSION_USER)",
 			"CREATE POLICY own ON app.seen TO SESSION_USER USING (who = SESSION_USER); REVOKE TRUNCATE ON app.seen FROM SESSION_USER")
 		l.expect("n2", "SELECT concat(roles, qual, has_table_privilege('app', 'app.seen', 'TRUNCATE')) FROM pg_policies", "{app}(who = SESSION_USER)f")
+		l.migrate("ALTER TABLE app.seen ALTER who SET DEFAULT 'sent to session_user'")
+		l.expect("n2", "SELECT column_default FROM information_schema.columns WHERE table_name = 'seen'", "'sent to session_user'::name")
 		l.migrate("DROP SCHEMA app CASCADE")
 	})
 	t.Run("an append-only table gets the values of a new column", func(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -239,7 +240,12 @@ func (w *writersCluster) migrate(ctx context.Context, place int) error {
 	}
 	defer func() { _ = conn.Close(ctx) }()
 	column := len(w.filled)
-	for _, sql := range []string{backfillSQL, renameSQL} {
+	backfill := backfillSQL
+	if slices.ContainsFunc(w.Mesh.Names(), func(node string) bool { return w.triggers[node].build == older }) {
+		// With these roles, the SQL of 0.7 applies a backfill's whole rows over concurrent updates.
+		backfill = "select healer_ddl.lock_table('parcel'); " + backfill
+	}
+	for _, sql := range []string{backfill, renameSQL} {
 		if _, err := conn.Exec(ctx, fmt.Sprintf(sql, column)); err != nil {
 			return err
 		}

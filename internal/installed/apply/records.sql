@@ -131,7 +131,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.apply_record(r jsonb) RETURNS boolean LANG
 DECLARE
 	ran boolean := false;
 	loans text;
-	deferred jsonb := healer_ddl.deferred_rows();
+	before jsonb := healer_ddl.session_state();
 	written jsonb := CASE WHEN r ->> 'script' = 'begin' THEN healer_ddl.writes() END;
 BEGIN
 	IF r -> 'version' <> '1' THEN
@@ -182,7 +182,7 @@ BEGIN
 	ELSE
 		RAISE feature_not_supported USING MESSAGE = format('its kind is unknown: %s', r ->> 'kind');
 	END IF;
-	PERFORM healer_ddl.refuse_deferred(deferred), healer_ddl.clean_session();
+	PERFORM healer_ddl.clean_session(before);
 	EXECUTE loans;
 	RETURN ran;
 END $$;
@@ -193,7 +193,7 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.apply_enum(r jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
 	sql text := r ->> 'sql';
-	deferred jsonb;
+	before jsonb;
 	parts text[];
 	schemas oid[];
 	muted boolean;
@@ -218,14 +218,14 @@ BEGIN
 	THEN
 		RETURN false;
 	END IF;
-	deferred := healer_ddl.deferred_rows();
+	before := healer_ddl.session_state();
 	muted := healer_ddl.mute_event_triggers();
 	PERFORM healer_ddl.end_filling();
 	loans := healer_ddl.lend_rights(r);
 	PERFORM healer_ddl.run(r ->> 'role',
 		regexp_replace(sql, '^(alter(?:"[^"]*"|[^"''$])*\madd\s+value)\M(?!\s+if\M)', '\1 IF NOT EXISTS ', 'i'),
 		r -> 'settings');
-	PERFORM healer_ddl.refuse_deferred(deferred), healer_ddl.clean_session();
+	PERFORM healer_ddl.clean_session(before);
 	EXECUTE loans;
 	PERFORM healer_ddl.unmute_event_triggers() WHERE muted;
 	RETURN true;

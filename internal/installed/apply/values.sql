@@ -78,7 +78,7 @@ BEGIN
 		RAISE insufficient_privilege USING MESSAGE = format('%s does not own %s', r ->> 'role', rel);
 	ELSIF EXISTS (
 		SELECT FROM jsonb_each_text(r -> 'values')
-		WHERE value !~ '^\{("([^"\\]|\\.)*"|(?![nN][uU][lL][lL]\})[^"{}\s]+)\}$')
+		WHERE value COLLATE "C" !~* '^\{("([^"\\]|\\.)*"|(?!null[,;}])[^"{}\s]+)\}$')
 	THEN
 		-- the server would crash
 		RAISE invalid_parameter_value USING MESSAGE = 'a default has to be an array with one value';

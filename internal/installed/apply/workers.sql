@@ -47,6 +47,9 @@ DECLARE
 	path text;
 	sql text;
 BEGIN
+	IF NOT healer_ddl.speaks_for(healer_ddl.client_role()) THEN
+		RETURN;
+	END IF;
 	FOR f IN
 		SELECT p.oid::regprocedure AS name, schemas
 		FROM healer_ddl.row_functions() p,

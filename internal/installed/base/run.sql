@@ -1,3 +1,9 @@
+-- The settings that decide what a value or a statement means, besides the search path and the rules for strings.
+CREATE OR REPLACE FUNCTION healer_ddl.value_settings() RETURNS text[] LANGUAGE sql IMMUTABLE AS $$
+	SELECT ARRAY['TimeZone', 'DateStyle', 'IntervalStyle', 'extra_float_digits', 'bytea_output', 'lc_monetary',
+		'xmloption', 'array_nulls', 'transform_null_equals', 'default_table_access_method']
+$$;
+
 -- Runs a statement as a role, and returns its rows if it is a query. After SET ROLE, the statement could get the
 -- caller's rights by RESET ROLE. Within a SECURITY DEFINER function PostgreSQL forbids that, so one is made for this
 -- call: the role could alter a function that lasts.

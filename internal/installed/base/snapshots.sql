@@ -28,7 +28,7 @@ BEGIN
 		UNION ALL SELECT xmax FROM pg_trigger WHERE tgrelid = rel) seen(replacer)
 	WHERE CASE WHEN age(replacer) <= age(pg_snapshot_xmin(pg_current_snapshot())::xid)
 		THEN healer_ddl.status_of(replacer) = 'committed' END;
-	-- no command writes a system column again, so that shows a table's age
+	-- ALTER TABLE leaves the system columns alone, so they show a table's age
 	IF FOUND OR NOT EXISTS (
 		SELECT FROM pg_class LEFT JOIN pg_attribute ON (attrelid, attnum) = (rel, -1)
 		WHERE oid = rel AND (attnum = -1 OR relkind NOT IN ('r', 'p')))

@@ -90,7 +90,8 @@ BEGIN
 	BEGIN
 		request := currval('healer_ddl.requests');
 	EXCEPTION WHEN object_not_in_prerequisite_state THEN
-		-- it is the session's first
+		-- it is the session's first, or comes after DISCARD SEQUENCES
+		request := nullif((healer_ddl.agent_answer()).words[1], '0');
 	END;
 	LOOP
 		-- nextval() would change the client's lastval()

@@ -51,19 +51,21 @@ BEGIN
 	IF stand_in IS NOT NULL THEN
 		path := replace(path, '"$user"', quote_ident(caller ->> 'role'));
 	END IF;
-	SELECT jsonb_object_agg(name, current_setting(name)) INTO settings FROM unnest(ARRAY[
-		'TimeZone', 'DateStyle', 'IntervalStyle', 'extra_float_digits', 'bytea_output', 'lc_monetary', 'xmloption',
-		'array_nulls', 'transform_null_equals', 'default_table_access_method']) name;
+	SELECT jsonb_object_agg(name, current_setting(name)) INTO settings FROM unnest(healer_ddl.value_settings()) name;
 	settings := settings
 		|| jsonb_build_object('search_path', path, 'standard_conforming_strings', caller -> 'conforming');
 	RETURN jsonb_build_object(
 		'role', coalesce(stand_in, caller ->> 'role'), 'delegated', stand_in IS NOT NULL, 'settings', settings);
 END $$;
 
--- Whether the session has switched healer.record_ddl off for a role's statement. That counts only if it could have run
--- the statement itself, so not for what it has another role's function do.
+-- Whether the session's settings count for a role's statement: it could have run that itself. They do not for what it
+-- has another role's function do.
+CREATE OR REPLACE FUNCTION healer_ddl.speaks_for(role text) RETURNS boolean LANGUAGE sql STABLE AS $$
+	SELECT pg_has_role(session_user, role::name, 'MEMBER') OR healer_ddl.is_agent(healer_ddl.session_role())
+$$;
+
 CREATE OR REPLACE FUNCTION healer_ddl.opts_out(role text) RETURNS boolean LANGUAGE sql STABLE AS $$
-	SELECT CASE WHEN pg_has_role(session_user, role::name, 'MEMBER') OR healer_ddl.is_agent(healer_ddl.session_role())
+	SELECT CASE WHEN healer_ddl.speaks_for(role)
 		THEN nullif(current_setting('healer.record_ddl', true), '')::boolean END IS FALSE
 $$;
 
@@ -73,7 +75,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.is_guest(role text) RETURNS boolean LANGUA
 DECLARE
 	option constant text := ' WITH GRANT OPTION';
 	on_columns text := format('SELECT%1$s, INSERT%1$s, UPDATE%1$s, REFERENCES%1$s', option);
-	on_tables text := format('DELETE%1$s, TRUNCATE%1$s, TRIGGER%1$s', option);
+	on_tables text := format('DELETE%1$s, TRUNCATE%1$s, TRIGGER', option);
 	schemas oid[];
 BEGIN
 	IF has_database_privilege(role::name, current_database(), 'CREATE') THEN

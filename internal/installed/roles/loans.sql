@@ -12,10 +12,11 @@ BEGIN
 	END IF;
 	RETURN jsonb_build_object('creates', has_database_privilege(author, current_database(), 'CREATE'), 'groups', (
 		SELECT jsonb_agg(g) FROM (
-			SELECT name, pg_has_role(author, name, 'USAGE') AS inherits, pg_has_role(author, name, 'SET') AS sets
+			SELECT name, pg_has_role(author, roleid, 'USAGE') AS inherits,
+				pg_has_role(author, roleid, 'SET') AS sets
 			FROM pg_auth_members m, pg_get_userbyid(roleid) name
 			WHERE pg_has_role(author, member, 'MEMBER') AND (inherit_option OR set_option)
-			GROUP BY name ORDER BY strpos(words, lower(name)) > 0 DESC, max(m.oid) DESC LIMIT 100) g));
+			GROUP BY roleid, name ORDER BY strpos(words, lower(name)) > 0 DESC, max(m.oid) DESC LIMIT 100) g));
 END $$;
 
 -- Gives a role the options on a group that it lacks, if agents could do so too. Returns the statement that undoes that.

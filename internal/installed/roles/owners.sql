@@ -4,6 +4,10 @@
 -- The replicated objects that have an owner of their own.
 CREATE OR REPLACE FUNCTION healer_ddl.owners() RETURNS TABLE (object text, owner name) LANGUAGE plpgsql STABLE AS $$
 BEGIN
+	IF healer_ddl.keeps_snapshot() AND NOT healer_ddl.receiving() THEN
+		RAISE invalid_transaction_state USING MESSAGE = 'healer: DROP OWNED needs the isolation level READ COMMITTED',
+			DETAIL = 'The other nodes would drop what was reassigned after the snapshot of this transaction.';
+	END IF;
 	RETURN QUERY EXECUTE format(
 		$sql$SELECT concat(i.type, ' ', i.identity), pg_get_userbyid(o.owner)
 			FROM (%s) o(class, id, owner), pg_identify_object(class, id, 0) i
@@ -40,15 +44,25 @@ BEGIN
 	END LOOP;
 END $$;
 
--- On another node SESSION_USER is the subscription's owner.
--- This spells it out where it names a role, and is no expression.
-CREATE OR REPLACE FUNCTION healer_ddl.with_session_user(sql text) RETURNS text LANGUAGE sql STABLE AS $$
-	SELECT CASE
-		WHEN sql ~* '^(grant|revoke|drop\s+owned|alter\s+default)\M'
-			THEN regexp_replace(sql, '(?<![".])\msession_user\M', role, 'gi')
+-- On another node SESSION_USER is the subscription's owner. This spells it out where it names a role, and is neither
+-- an expression nor within quotes.
+CREATE OR REPLACE FUNCTION healer_ddl.with_session_user(sql text) RETURNS text LANGUAGE plpgsql STABLE AS $$
+DECLARE
+	pattern text := CASE
+		WHEN sql ~* '^(grant|revoke|drop\s+owned|alter\s+default)\M' THEN '(?<![".])\msession_user\M'
 		WHEN sql ~* '^(alter|create\s+(schema|policy|user)|drop\s+user)\M'
-			THEN regexp_replace(sql, '\m(to|authorization|for)\s+session_user\M', '\1 ' || role, 'gi')
-		ELSE sql
-	END
-	FROM replace(quote_ident(session_user), '\', '\\') role
-$$;
+			THEN '(?<=\m(?:to|authorization|for)\s+)session_user\M' END;
+	conforming boolean := healer_ddl.noted('caller')::jsonb ->> 'conforming';
+	at integer;
+	so_far healer_ddl.statement;
+BEGIN
+	FOR n IN REVERSE coalesce(regexp_count(sql, pattern, 1, 'i'), 0)..1 LOOP
+		at := regexp_instr(sql, pattern, 1, n, 0, 'i');
+		so_far := healer_ddl.statement_at(convert_to(left(sql, at - 1) || ';', getdatabaseencoding()), 0, conforming);
+		-- a quote or a parenthesis that is open swallows the semicolon
+		IF right(so_far.sql, 1) <> ';' THEN
+			sql := overlay(sql PLACING quote_ident(session_user) FROM at FOR length('session_user'));
+		END IF;
+	END LOOP;
+	RETURN sql;
+END $$;

@@ -182,7 +182,7 @@ BEGIN
 	IF possible AND finished THEN
 		possible := healer_ddl.hand_over(s, tag, role, healer_ddl.stand_in(role));
 	END IF;
-	IF healer_ddl.is_follower() THEN
+	IF healer_ddl.is_follower() AND healer_ddl.speaks_for(role) THEN
 		RAISE NOTICE 'healer: this % stays on this node, because the session overrides default_transaction_read_only',
 			tag;
 		RETURN false;
