@@ -72,7 +72,7 @@ func triggers(f Facts, n topology.NodeState) []Finding {
 	switch {
 	case s.Disabled:
 		found.Code = "ddl_triggers_disabled"
-		found.Detail = s.WhyDisabled() + ", so migrations on this node are not recorded as they should be"
+		found.Detail = s.WhyDisabled() + ", so migrations on this node may not be recorded or applied as they should be"
 		if s.WhyDisabled() == s.Hindrance {
 			found.Remedy = "as a superuser on " + n.Name + ", remove that"
 		}
@@ -131,6 +131,10 @@ func (s Server) Unrecorded(node string, obs topology.Observation, prepared []str
 		slots = s.unprepared(prepared) // the acting agent is about to withhold the records
 	}
 	var why string
+	effect := "are not recorded"
+	if len(s.Journal.Damage) > 0 && !s.Journal.Off {
+		effect = "may not be recorded or applied"
+	}
 	switch {
 	case !journal.Recordable(obs.Nodes):
 		why = "a node's release of PostgreSQL cannot apply them"
@@ -145,8 +149,8 @@ func (s Server) Unrecorded(node string, obs topology.Observation, prepared []str
 	default:
 		return nil
 	}
-	return []Finding{codes.New("ddl_unrecorded").On(node).Reportf(Warning, "migrations are not recorded, because %s; "+
-		"a crash can lose one, with the rows of its new tables", why)}
+	return []Finding{codes.New("ddl_unrecorded").On(node).Reportf(Warning, "migrations %s, because %s; "+
+		"a crash can lose one, with the rows of its new tables", effect, why)}
 }
 
 // unrecorded leaves out the modes in which agents switch no recording on, and a node that has yet to get its links.

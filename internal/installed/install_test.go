@@ -88,7 +88,8 @@ func TestDisarmedInstallationIsReportedAndMended(t *testing.T) {
 		}
 	}
 
-	t.Log("a second index, as of REINDEX CONCURRENTLY, is no damage")
+	t.Log("a second index, as of REINDEX CONCURRENTLY, is no damage, nor is the end of a second role")
+	l.run("n1", "postgres", grants.Script("former"), installed.Script("former"), "DROP OWNED BY former")
 	l.Exec("n1", "CREATE UNIQUE INDEX journal_pkey_ccnew ON healer_ddl.journal (id)")
 	if s := l.state(); !s.Records() {
 		t.Error(s.WhyDisabled())
@@ -118,6 +119,7 @@ func TestSettingsThatDisarmAreReported(t *testing.T) {
 	publication := "ALTER PUBLICATION " + l.state().Publications[0] + " SET TABLE first, healer_ddl.journal"
 	undone := map[string]string{
 		"ALTER DATABASE app SET healer.record_ddl = false":    "ALTER DATABASE app RESET ALL",
+		"ALTER ROLE app SET healer.record_ddl = off":          "ALTER ROLE app RESET ALL",
 		"ALTER SYSTEM SET session_replication_role = replica": "ALTER SYSTEM RESET session_replication_role",
 		publication + " WHERE (id IS NULL)":                   publication,
 	}

@@ -1,6 +1,7 @@
 package installed_test
 
 import (
+	"strings"
 	"testing"
 
 	"healer/internal/data/migration/journal/journaltest"
@@ -77,4 +78,18 @@ func TestDetachedPartitionStaysPublished(t *testing.T) {
 		"ALTER TABLE log DETACH PARTITION old; ALTER PUBLICATION "+l.state().Publications[0]+" DROP TABLE old",
 		"INSERT INTO old VALUES (1)")
 	journaltest.Alike(l.Lab, "n1")
+}
+
+func TestClientIsWarnedOfAPublishedTableThatCannotStay(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := superusers(t)
+	l.refused("app", "CREATE TEMP TABLE pair (a int); ALTER TABLE first ADD p pair", "with the temporary type")
+	l.Everywhere("CREATE SCHEMA mine; CREATE TYPE mine.mood AS ENUM ()")
+	l.migrate("CREATE TABLE tmp_a ()", "CREATE TABLE moods (m mine.mood)")
+	for _, warning := range []string{"a row of public.tmp_a will stop", "lacks the type mine.mood"} {
+		if !strings.Contains(l.Mesh.Node("n1").LogTail(100), warning) {
+			t.Errorf("no warning has %q", warning)
+		}
+	}
 }

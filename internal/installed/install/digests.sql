@@ -3,7 +3,7 @@
 WITH own(schema) AS (SELECT to_regnamespace('healer_ddl')::oid),
 agents AS (
 	SELECT grantee FROM pg_proc, aclexplode(proacl)
-	WHERE proname = 'state' AND pronamespace = (TABLE own) AND grantee <> 0),
+	WHERE proname = 'state' AND pronamespace = (TABLE own) AND grantee NOT IN (0, proowner)),
 objects(object, definition, owner, acl) AS (
 	SELECT 'schema healer_ddl', '', nspowner, nspacl FROM pg_namespace WHERE oid = (TABLE own)
 	UNION ALL SELECT 'function ' || proname, concat(prosecdef, proconfig, provolatile, proisstrict, pronargs,
@@ -29,11 +29,14 @@ objects(object, definition, owner, acl) AS (
 	WHERE starts_with(evtname, '_healer_ddl_') AND evtevent <> 'login'),
 described(object, description) AS (
 	SELECT object, concat(definition, owner IN (SELECT oid FROM pg_roles WHERE rolsuper), ARRAY(
-		SELECT concat(privilege_type, grantee = 0, grantee IN (TABLE agents)) FROM aclexplode(nullif(acl, '{}'))
+		SELECT concat(privilege_type, bool_or(grantee = 0), count(*) FILTER (WHERE grantee NOT IN (TABLE agents)),
+			-- Healer may have several roles, and lose one
+			array_agg(grantee) @> ARRAY(TABLE agents))
+		FROM aclexplode(nullif(acl, '{}'))
 		WHERE grantee <> owner AND (privilege_type <> 'SELECT' OR grantee = 0)
 			-- a later statement of healer grants gives these
 			AND NOT (object ~ ' (role_changes|role_secrets|follow_roles|lock_roles)$' AND grantee IN (TABLE agents))
-		ORDER BY 1)) COLLATE "C"
+		GROUP BY privilege_type ORDER BY 1)) COLLATE "C"
 	FROM objects)
 SELECT coalesce(jsonb_object_agg(object, left(digest, 8)), '{}')
 FROM (

@@ -109,27 +109,51 @@ BEGIN
 	RETURN CASE WHEN whole IS NOT FALSE THEN s.sql ELSE parts[1] || shared || parts[3] END;
 END $$;
 
--- Tells the client about a new object that stays, unless it has asked for that by the name.
+-- Tells the client about a new object that stays, or cannot, unless it has got just what the name asks for.
 CREATE OR REPLACE FUNCTION healer_ddl.report_local(class oid, id oid) RETURNS void LANGUAGE plpgsql STRICT AS $$
 DECLARE
 	object record := pg_identify_object_as_address(class, id, 0);
 	publication name;
 BEGIN
-	IF object.type = 'table' AND healer_ddl.is_repacking(object.object_names) THEN
+	IF object.type = 'table' THEN
 		SELECT pubname INTO publication FROM healer_ddl.mesh_publications_of(id);
 	END IF;
-	IF publication IS NOT NULL THEN
+	IF publication IS NOT NULL AND healer_ddl.is_repacking(object.object_names) THEN
 		RAISE object_not_in_prerequisite_state USING
 			MESSAGE = 'healer: the rows of pg_repack''s own tables would stop replication to the other nodes',
 			DETAIL = format('The publication %I includes the schema repack.', publication),
-			HINT = 'Publish your tables by name or by schema. --only-indexes and VACUUM FULL work without that.';
+			HINT = 'Publish your tables by name or by schema. --only-indexes works without that.';
+	ELSIF publication IS NOT NULL THEN
+		RAISE WARNING 'healer: a row of % will stop replication to each node that lacks this table', id::regclass USING
+			DETAIL = format('schema.local keeps it on this node, but the publication %I includes it.', publication),
+			HINT = 'Make it UNLOGGED, move it to a schema that is not published, or create it on each node.';
 	ELSIF healer_ddl.stays_itself(class, object.object_names) THEN
 		RETURN;
 	ELSIF object.type = 'table' THEN
 		RAISE WARNING 'healer: table % and its rows stay on this node, as % does',
 			id::regclass, healer_ddl.local_foundation(class, id);
-	ELSIF object.type <> 'index' THEN
+	ELSE
 		RAISE NOTICE 'healer: % stays on this node, as % does',
 			pg_describe_object(class, id, 0), healer_ddl.local_foundation(class, id);
 	END IF;
+END $$;
+
+-- A replicated table follows even if the type of a column stays. A temporary one can be on no other node.
+CREATE OR REPLACE FUNCTION healer_ddl.check_column_types(rel regclass) RETURNS void LANGUAGE plpgsql STRICT AS $$
+DECLARE
+	t record;
+BEGIN
+	FOR t IN
+		SELECT DISTINCT refobjid::regtype AS type, typnamespace = pg_my_temp_schema() AS temporary
+		FROM pg_depend d JOIN pg_type y ON (y.tableoid, y.oid) = (refclassid, refobjid)
+		WHERE (classid, objid) = ('pg_class'::regclass, rel) AND age(d.xmin) <= 0
+	LOOP
+		IF t.temporary THEN
+			RAISE feature_not_supported USING HINT = 'Create the type in an ordinary schema.',
+				MESSAGE = format('healer: %s cannot be replicated with the temporary type %s', rel, t.type);
+		ELSIF healer_ddl.stays('pg_type'::regclass, t.type, 0) THEN
+			RAISE WARNING 'healer: % will stop replication to each node that lacks the type %', rel, t.type USING
+				DETAIL = 'schema.local keeps the type on this node.', HINT = 'Create it on each node.';
+		END IF;
+	END LOOP;
 END $$;

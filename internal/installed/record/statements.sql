@@ -168,6 +168,7 @@ BEGIN
 	ELSE
 		PERFORM healer_ddl.record_command(s, tag, c.rel, c.tables);
 	END IF;
+	PERFORM healer_ddl.check_column_types(c.object) WHERE tag ~ '^((CREATE|ALTER) TABLE|SELECT INTO)';
 	PERFORM healer_ddl.record_privileges(author) WHERE tag ~ '^(CREATE|SELECT) ' AND author @> '{"delegated": true}';
 	PERFORM healer_ddl.pin_search_paths(author) WHERE tag ~ '^(CREATE|ALTER) (TABLE|DOMAIN|INDEX|FUNCTION)$';
 	PERFORM healer_ddl.order_migrated(c.tables::oid[] || c.rel);

@@ -1,18 +1,20 @@
 -- What agents read of the installation, and how they tidy and remove it.
 
 -- What keeps intact triggers from their work, in words; NULL if nothing does. A role's own healer.record_ddl or
--- session_replication_role is its choice, as a session's is.
+-- session_replication_role is its choice, as a session's is, unless it owns a replicated table.
 CREATE OR REPLACE FUNCTION healer_ddl.hindrance() RETURNS text LANGUAGE sql AS $$
 	SELECT format('%s is set %s', line, place) FROM (
 		(SELECT DISTINCT ON (lower(name)) name || '=' || setting, 'in ' || sourcefile, true
 			FROM pg_file_settings ORDER BY lower(name), seqno DESC)
-		UNION ALL SELECT unnest(setconfig), 'for ' || coalesce('role ' || rolname, 'the database'), setrole = 0
+		UNION ALL SELECT unnest(setconfig), 'for ' || coalesce('role ' || rolname, 'the database'),
+			setrole = 0 OR NOT healer_ddl.is_agent(setrole)
+				AND EXISTS (SELECT FROM pg_subscription_rel JOIN pg_class c ON c.oid = srrelid WHERE relowner = setrole)
 		FROM pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole
 		WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
 		UNION ALL SELECT 'event_triggers=' || current_setting('event_triggers', true), 'on the server', true
-	) s(line, place, for_all)
+	) s(line, place, general)
 	WHERE line ~* '^event_triggers=(of|f|n|0)'
-		OR for_all AND line ~* '^(healer\.record_ddl=(of|f|n|0)|session_replication_role=replica)'
+		OR general AND line ~* '^(healer\.record_ddl=(of|f|n|0)|session_replication_role=replica)'
 	UNION ALL SELECT format('the publication %I has a row filter or a column list for healer_ddl.journal', pubname)
 	FROM healer_ddl.kept_publications() p JOIN pg_publication_rel ON prpubid = p.oid
 	WHERE prrelid = 'healer_ddl.journal'::regclass AND num_nonnulls(prqual, prattrs) > 0
