@@ -90,11 +90,13 @@ func TestCommitsThatLockTheCatalogs(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
 	c := storingCluster(t)
-	conn, err := c.Mesh.Node("n1").Connect(t.Context())
-	c.Must(err)
-	defer conn.Close(t.Context())
-	for _, sql := range []string{"SET synchronous_commit = on", "VACUUM FULL"} {
-		c.Must(conn.PgConn().Exec(t.Context(), sql).Close())
+	for _, node := range []string{"n3", "n1"} { // a follower, and the primary
+		conn, err := c.Mesh.Node(node).Connect(t.Context())
+		c.Must(err)
+		for _, sql := range []string{"SET synchronous_commit = on", "VACUUM FULL"} {
+			c.Must(conn.PgConn().Exec(t.Context(), sql).Close())
+		}
+		c.Must(conn.Close(t.Context()))
 	}
 	primary := c.oneOf("n1", "n2", "n3")
 	if <-c.commit(primary, "INSERT INTO log VALUES (1); LOCK pg_publication") == nil {

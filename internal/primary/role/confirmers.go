@@ -72,9 +72,9 @@ func (s *step) flushing(n topology.NodeState, sub topology.Subscription) string 
 	return sub.SynchronousCommit
 }
 
-// freeSenders does not ask whether the node still serves, because a lock on a catalog keeps Healer from reading the server too.
+// freeSenders does not ask whether the node serves: VACUUM FULL runs on a read-only server too.
 func (s *step) freeSenders() {
-	if t := s.task(FreeSenders, ""); s.quorumRequired() && (s.View.Served.Node == s.node || !s.Policy.OneWriter) {
+	if t := s.task(FreeSenders, ""); s.quorumRequired() {
 		s.start(t, t.ended.Add(2*checkEvery), Action{Limit: time.Minute})
 	}
 }
