@@ -59,8 +59,13 @@ func TestServersEndWithTheirOwner(t *testing.T) {
 			if err := until(ctx, func() bool { return len(family(program, dataDir)) == 0 }); err != nil {
 				t.Fatalf("processes %v outlive their owner: %v", family(program, dataDir), err)
 			}
-			sweep(scratchBase(), workPrefix, func(string) {})
-			if _, err := os.Stat(dataDir); !os.IsNotExist(err) {
+			// The tests of another package may be sweeping it just now.
+			swept := func() bool {
+				sweep(scratchBase(), workPrefix, func(string) {})
+				_, err := os.Stat(dataDir)
+				return os.IsNotExist(err)
+			}
+			if err := until(ctx, swept); err != nil {
 				t.Errorf("the data directory outlives the sweep: %v", err)
 			}
 		})
