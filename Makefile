@@ -197,7 +197,7 @@ FAR_MAJOR    := 17
 OLDER_TESTS  := ^(TestEveryChange|TestTablesThatTakeOnlyInserts|TestPreparedTransactionsOfTheGap|TestPartitionsThroughTheirRoot|TestLeastPrivilegedRoleHeals|TestEngine|TestMixedMajorsHealWhicheverIsLost)$$
 # The exhaustive tests of INSTALLED that run there too. They need a run of their own, because -run turns on all that
 # it matches.
-OLDER_EXHAUSTIVE := ^(TestWritersWaitAsOnOneServer|TestNoLockOutlivesItsAgentOrItsOrigin|TestEmergencySwitch|TestDisarmed.*)$$
+OLDER_EXHAUSTIVE := ^(TestWritersWaitAsOnOneServer|TestNoLockOutlivesItsAgentOrItsOrigin|TestEmergencySwitch|Test(Disarmed|NoSetting|Installing|ClientsCode|StatementLeaves).*)$$
 
 .PHONY: test-majors
 test-majors: postgres ## Run what depends on the version on PostgreSQL 16 and 17 too

@@ -119,6 +119,7 @@ const meddled = `SELECT meddle(); CREATE FUNCTION who() RETURNS name SECURITY DE
 	DO $$ BEGIN EXECUTE 'CREATE VIEW a AS SELECT; SELECT meddle(); CREATE VIEW b AS SELECT'; END $$`
 
 func TestNoSettingDecidesAnything(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := ordered(t)
 	l.migrate("INSERT INTO account VALUES (1, 0); GRANT SELECT, UPDATE ON account TO reader")

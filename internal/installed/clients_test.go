@@ -10,6 +10,7 @@ import (
 )
 
 func TestClientsCodeHasTheClientsRights(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	mesh := ordered(t)
 	mesh.Everywhere(`SET LOCAL healer.record_ddl = off;

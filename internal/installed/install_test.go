@@ -26,6 +26,7 @@ func (l lab) reinstall(node string) string {
 }
 
 func TestInstallingAgainHoldsUpNobody(t *testing.T) {
+	pgtest.Exhaustive(t)
 	t.Parallel()
 	l := ordered(t)
 	l.migrate("INSERT INTO account VALUES (1, 0), (2, 0)")

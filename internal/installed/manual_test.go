@@ -107,6 +107,7 @@ func TestEmergencySwitch(t *testing.T) {
 
 	l.Everywhere(emergencySwitch(t))
 	l.reconnect()
+	l.Exec("n1", installed.OwnScript()) // of an agent that has read the state just before
 	if s := l.state(); !s.Off || s.Records() {
 		t.Errorf("after the turn of an agent that is a superuser: %+v", s)
 	}

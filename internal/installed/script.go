@@ -89,5 +89,5 @@ func forRole(template, role string) string { return strings.Replace(template, "{
 // Healer's role to connect them to the mesh. It does nothing where pglogical or Spock is installed.
 func Script(role string) string { return forRole(template(), db.QuoteLiteral(role)) }
 
-// OwnScript is Script for the role that runs it.
-func OwnScript() string { return forRole(template(), "current_user") }
+// OwnScript is Script for the role that runs it. It does not undo the emergency switch.
+func OwnScript() string { return forRole(template(), "NULL") }

@@ -3,7 +3,7 @@ DO $healer$
 -- lock, so no client waits behind it.
 DECLARE
 	-- The search path may still be one that the database's owner has chosen.
-	agent pg_catalog.name := {{.Agent}};
+	agent pg_catalog.name := {{.Agent}}; -- NULL if an agent runs this by itself
 	digests_sql constant pg_catalog.text := $digests$
 {{.Digests}}$digests$;
 	installed integer;
@@ -35,6 +35,8 @@ PERFORM FROM pg_namespace
 WHERE oid = 'healer_ddl'::regnamespace AND nspowner IN (SELECT oid FROM pg_roles WHERE rolsuper) FOR NO KEY UPDATE;
 IF NOT FOUND THEN
 	RAISE 'the schema healer_ddl belongs to a role that is no superuser: drop or rename it';
+ELSIF agent IS NULL AND obj_description('healer_ddl'::regnamespace, 'pg_namespace') = 'switched off' THEN
+	RETURN;
 END IF;
 SELECT substring(prosrc FROM $$'([0-9]{1,9})'$$) INTO installed
 FROM pg_proc WHERE oid = to_regproc('healer_ddl.version');
@@ -70,7 +72,7 @@ PERFORM healer_ddl.drop_leftovers(intact);
 PERFORM healer_ddl.protect_journal();
 END IF;
 
-PERFORM healer_ddl.fit_privileges(agent);
+PERFORM healer_ddl.fit_privileges(coalesce(agent, current_user));
 FOR name IN
 	SELECT evtname FROM pg_event_trigger
 	WHERE starts_with(evtname, '_healer_ddl_') AND evtevent <> 'login' AND evtenabled <> 'A'
