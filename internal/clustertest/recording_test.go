@@ -30,12 +30,12 @@ func TestNothingIsPromisedWhileDDLIsNotRecorded(t *testing.T) {
 	c := storingCluster(t)
 	c.Exec("n3", "SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')")
 	c.selects(receivers, "0", "n1")
-	c.statusHas("n1: migrations are not recorded", "n3/debezium", "(ddl_unrecorded)")
-	c.Must(c.Mesh.Kill(t.Context(), "n1"))
+	c.Must(c.Mesh.Kill(t.Context(), "n1")) // at once, so that no agent gets to observe it again
 	if got := c.recovered("n2", "n1"); got.AcknowledgedKept {
 		t.Error("the recovery says that all acknowledged commits are kept")
 	}
 	c.Must(c.Mesh.Node("n1").Start(t.Context()))
+	c.statusHas("n1: migrations are not recorded", "n3/debezium", "(ddl_unrecorded)")
 	c.Exec("n3", "SELECT pg_drop_replication_slot('debezium')")
 	c.statusHas()
 }

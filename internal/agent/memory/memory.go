@@ -121,6 +121,16 @@ func (m *Memory) Learn(name string, now topology.Memory) {
 	m.dirty = true
 }
 
+// LearnMissedTables notes that the members of a node's quorum may lack some of its tables.
+func (m *Memory) LearnMissedTables(name string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	known := m.state.Nodes[name]
+	m.dirty = m.dirty || !known.Quorum.MissedTables
+	known.Quorum.MissedTables = true
+	m.state.Nodes[name] = known
+}
+
 // LearnProof keeps the result of a check for lost transactions.
 func (m *Memory) LearnProof(name string, proof topology.Proof) {
 	m.mu.Lock()

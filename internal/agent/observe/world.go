@@ -87,6 +87,8 @@ func (o *Observer) learn(w planner.World) {
 	for _, n := range w.Observation.Nodes {
 		if w.Readable() && TakesPart(w, n.Name) {
 			o.learnNode(w, n)
+		} else if o.missesTables(n.Name, o.Memory.Node(n.Name).Quorum) {
+			o.Memory.LearnMissedTables(n.Name) // that may have been found after the last pass before its loss
 		}
 	}
 	o.before = w.Observation
@@ -102,10 +104,14 @@ func (o *Observer) learnNode(w planner.World, n topology.NodeState) {
 	}
 	known.Quorum = quorum.Remember(o.Memory.Node(n.Name).Quorum, n, w.Observation)
 	known.Quorum.Waived = known.Quorum.Needed > 0 && w.Orders.QuorumWaived
-	unrecorded := known.Quorum.Needed > 0 && o.Facts.FailsToRecord(n.Name)
-	known.Quorum.MissedTables = unrecorded || o.Facts.MissTablesOf(n.Name, known.Quorum.Members)
+	known.Quorum.MissedTables = o.missesTables(n.Name, known.Quorum)
 	o.Memory.Learn(n.Name, known)
 	o.Memory.Ends.Read(n, w.Now)
+}
+
+// missesTables reports whether the members of a node's quorum may confirm its commits without all their rows.
+func (o *Observer) missesTables(node string, q topology.Quorum) bool {
+	return q.Needed > 0 && o.Facts.FailsToRecord(node) || o.Facts.MissTablesOf(node, q.Members)
 }
 
 // Lease returns how long a vote for the primary is valid.
