@@ -12,6 +12,7 @@ import (
 	"healer/internal/data/roles"
 	"healer/internal/installed"
 	"healer/internal/sql/schema"
+	"healer/postgres/conninfo"
 	"healer/postgres/grants"
 )
 
@@ -54,6 +55,10 @@ With --role it needs no configuration file. docs/privileges.md explains each gra
 			}
 			head = fmt.Sprintf("Cluster %s: to be run by a superuser in the database of each of %s", c.Cluster, strings.Join(c.Names(), ", "))
 		}
+		if used := rolesOf(c); len(used) > 0 && !slices.Contains(used, *role) {
+			_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "warning: this SQL creates the role %s, but the file's DSNs name %s; "+
+				"choose with --role, or change the DSNs afterwards\n", quote(*role), quote(used[0]))
+		}
 		// The last statement gives up the safe search path.
 		statements := grants.Statements(*role)
 		statements = slices.Insert(statements, len(statements)-1, chosenGrants(c, *role, *readable)...)
@@ -73,6 +78,16 @@ With --role it needs no configuration file. docs/privileges.md explains each gra
 		return err
 	}
 	return cmd
+}
+
+// rolesOf returns the roles that the DSNs name.
+func rolesOf(c *config.Config) (users []string) {
+	for _, n := range c.Nodes {
+		if p, err := conninfo.Parse(n.DSN); err == nil && p.Get("user") != "" {
+			users = append(users, p.Get("user"))
+		}
+	}
+	return users
 }
 
 // chosenGrants are those that depend on the file. Without one they are those of the file that init writes by default.
