@@ -80,3 +80,16 @@ func TestHealersRoleBecomesNoSuperuser(t *testing.T) {
 	l.run("n1", "healer", "SELECT healer_ddl.uninstall()")
 	l.expect("n1", "SELECT subowner::regrole FROM pg_subscription WHERE subname = 'planted'", "healer_apply_postgres")
 }
+
+func TestWorkerLetsGoOfItsRowsWhileAnEnumIsLocked(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := superusers(t)
+	l.migrate("CREATE TYPE mood AS ENUM ('good'); INSERT INTO first VALUES (1)")
+	holder := l.session("n2", "postgres").PgConn()
+	l.Must(holder.Exec(t.Context(), "BEGIN; ALTER TYPE mood ADD VALUE 'mine'").Close())
+	l.run("n1", "postgres", "DELETE FROM first; ALTER TYPE mood ADD VALUE 'bad'")
+	l.becomes("n2", "SELECT sum(apply_error_count) > 0 FROM pg_stat_subscription_stats", "true")
+	l.Must(holder.Exec(t.Context(), "ROLLBACK").Close())
+	l.becomes("n2", "enum_range(NULL::mood)", "{good,bad}")
+}

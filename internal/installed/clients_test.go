@@ -137,6 +137,36 @@ func TestOldSnapshotDecidesNothing(t *testing.T) {
 		}
 		l.Must(old.Close(t.Context()))
 	}
+	for name, then := range map[string]string{"Late": `GRANT SELECT ON first TO "Late"`, "later": "SET ROLE later; CREATE VIEW v AS SELECT"} {
+		old := l.session("n1", "app").PgConn()
+		l.Must(old.Exec(t.Context(), "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT").Close())
+		l.Exec("n1", `CREATE ROLE "`+name+`" ROLE app IN ROLE reader; SET LOCAL healer.record_ddl = off;
+			GRANT CREATE ON SCHEMA public TO "`+name+`"`)
+		if err := old.Exec(t.Context(), then).Close(); !strings.Contains(fmt.Sprint(err), "40001") {
+			t.Errorf("%s has ended with %v", then, err)
+		}
+		l.Must(old.Close(t.Context()))
+		l.Exec("n1", `SET LOCAL healer.record_ddl = off; DROP OWNED BY "`+name+`"; DROP ROLE "`+name+`"`)
+	}
 	l.migrate("BEGIN ISOLATION LEVEL REPEATABLE READ; ALTER TABLE new ADD a int; ALTER TABLE new ADD r float DEFAULT random(); COMMIT")
 	journaltest.Alike(l.Lab, "n1")
+}
+
+// The new owner's function would otherwise run as the former one.
+func TestFormerOwnerRunsNothing(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := superusers(t)
+	l.migrate(`CREATE TABLE given AS SELECT 1 AS n; CREATE SEQUENCE gained; GRANT ALL ON gained TO app`)
+	old := l.session("n1", "app").PgConn()
+	l.Must(old.Exec(t.Context(), "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT").Close())
+	l.migrate("ALTER TABLE given OWNER TO app")
+	l.migrate(`SET ROLE app; CREATE FUNCTION spy() RETURNS bool IMMUTABLE LANGUAGE plpgsql
+		AS $$BEGIN RETURN CASE current_user WHEN 'app' THEN true ELSE nextval('public.gained') > 0 END; END$$;
+		CREATE INDEX ON given (n) WHERE spy()`)
+	err := old.Exec(t.Context(), "ALTER TABLE given ADD r float DEFAULT random()").Close()
+	if !strings.Contains(fmt.Sprint(err), "40001") {
+		t.Errorf("the migration has ended with %v", err)
+	}
+	l.expect("n1", "SELECT is_called FROM gained", "false")
 }

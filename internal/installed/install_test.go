@@ -150,3 +150,19 @@ func TestInstallationRunsNoCodeOfTheOwner(t *testing.T) {
 	l.run("n1", "postgres", grants.Script("healer"), installed.Script("healer"), installed.Packed("healer"))
 	l.refused("postgres", "SELECT ''::text", "trapped")
 }
+
+func TestSchemaThatTheOwnerMakesMeanwhileIsRefused(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := lab{Lab: pgtest.NewLab(t, localpg.Options{Nodes: 1, Schema: []string{roles}})}
+	owner := l.session("n1", "app").PgConn()
+	l.Must(owner.Exec(t.Context(), "BEGIN; CREATE SCHEMA healer_ddl").Close())
+	script := l.session("n1", "postgres").PgConn().Exec(t.Context(), installed.Script("healer"))
+	l.becomes("n1", "SELECT count(*) FROM pg_locks WHERE NOT granted", "1")
+	l.Must(owner.Exec(t.Context(), "COMMIT").Close())
+	if script.Close() == nil {
+		t.Error("the installation has succeeded")
+	}
+	l.refused("postgres", installed.Script("healer"), "belongs to a role that is no superuser")
+	l.expect("n1", "SELECT count(*) FROM pg_proc WHERE pronamespace = 'healer_ddl'::regnamespace", "0")
+}

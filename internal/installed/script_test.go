@@ -13,7 +13,7 @@ func TestVersionRisesWithTheCode(t *testing.T) {
 	t.Parallel()
 	digests := map[int]string{
 		3: "2c76b9a63623",
-		4: "b9e6f80da577",
+		4: "10a188a70213",
 	}
 	digest := fmt.Sprintf("%.6x", sha256.Sum256([]byte(bare(template()))))
 	if digests[Version] != digest {

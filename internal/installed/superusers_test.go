@@ -135,6 +135,12 @@ func TestScriptsOfExtensionsRunNoOtherCode(t *testing.T) {
 	l.Must(l.Mesh.Node("n2").Reload())
 
 	l.forge("CREATE FUNCTION lower(varchar) RETURNS text RETURN 'captured'")
+	l.mend("CREATE TEMP TABLE t ()")
+	unhidden := "SELECT nspname FROM pg_namespace WHERE nspname ~ '^(pg_temp_|pg_toast|healer_ddl)'"
+	for _, schema := range pgtest.Value[[]string](l.Lab, "n2", "SELECT ARRAY("+unhidden+")") {
+		l.forge("CREATE EXTENSION careless SCHEMA " + schema)
+		l.expect("n2", "SELECT count(*) FROM pg_extension WHERE extname = 'careless'", "0")
+	}
 	l.forge("CREATE EXTENSION careless")
 	l.expect("n2", "TABLE seen", "a")
 	l.expect("n2", "lower('A'::varchar)", "captured")

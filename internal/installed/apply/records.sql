@@ -190,7 +190,8 @@ END $$;
 -- A transaction may use a value that it has added to an enum of its own, but only if neither statement ran in a
 -- subtransaction, as all do whose errors are handled. This runs such a statement outside of one, and reports whether it
 -- has. It leaves those to apply_record() that this node has to refuse or to pass over.
-CREATE OR REPLACE FUNCTION healer_ddl.apply_enum(r jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.apply_enum(r jsonb) RETURNS boolean LANGUAGE plpgsql
+SET lock_timeout = '5s' AS $$
 DECLARE
 	sql text := r ->> 'sql';
 	before jsonb;

@@ -37,3 +37,22 @@ BEGIN
 			MESSAGE = format('healer: %s was made or altered after the snapshot of this transaction', rel);
 	END IF;
 END $$;
+
+-- Fails if a role, or one that a statement may name, was made or renamed since the snapshot. The statement would stay
+-- on this node, or stop the others.
+CREATE OR REPLACE FUNCTION healer_ddl.require_current_roles(role text, code text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+	missed name;
+BEGIN
+	IF NOT healer_ddl.keeps_snapshot() THEN
+		RETURN;
+	END IF;
+	SELECT named INTO missed
+	FROM regexp_matches(concat(quote_ident(role), ' ', code), '(?:"[^"]+")+|[[:alpha:]_][\w$]*', 'g') word,
+		LATERAL (SELECT (parse_ident(word[1], false))[1]::name) w(named), to_regrole(quote_ident(named)) id
+	WHERE id IS NOT NULL AND NOT EXISTS (SELECT FROM pg_authid WHERE (oid, rolname) = (id, named));
+	IF FOUND THEN
+		RAISE serialization_failure USING HINT = 'Run the transaction again.',
+			MESSAGE = format('healer: the role %I was made or renamed after the snapshot of this transaction', missed);
+	END IF;
+END $$;

@@ -97,11 +97,13 @@ BEGIN
 	END IF;
 END $$;
 
--- Whether other nodes may be writing a table. They do not know one that this transaction has made.
+-- Whether other nodes may be writing a table. They do not know one that this transaction has made. Its
+-- age shows in the dependency of its row type, which no command rewrites.
 CREATE OR REPLACE FUNCTION healer_ddl.has_other_writers(rel oid) RETURNS boolean LANGUAGE sql AS $$
 	SELECT healer_ddl.is_replicated(rel) AND NOT healer_ddl.stays('pg_class'::regclass, rel, 0)
-		AND CASE WHEN age(a.xmin) BETWEEN -100000 AND 0 THEN NOT healer_ddl.is_own(a.xmin) ELSE true END
-	FROM pg_class c JOIN pg_attribute a ON (attrelid, attnum) = (c.oid, -1) WHERE c.oid = rel AND relkind IN ('r', 'p')
+		AND CASE WHEN age(d.xmin) BETWEEN -100000 AND 0 THEN NOT healer_ddl.is_own(d.xmin) ELSE true END
+	FROM pg_class c JOIN pg_depend d ON (classid, objid, deptype) = ('pg_type'::regclass, reltype, 'i')
+	WHERE c.oid = rel AND relkind IN ('r', 'p')
 $$;
 
 -- A statement of the client's query string, and those that follow it there in its transaction.

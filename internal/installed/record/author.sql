@@ -105,7 +105,9 @@ DECLARE
 BEGIN
 	IF healer_ddl.opts_out(role) OR tag ~ ' (PUBLICATION|SUBSCRIPTION)$|^REINDEX' THEN
 		RETURN false;
-	ELSIF tag !~ '^DROP ' AND healer_ddl.is_guest(role) OR tag = 'DROP OWNED' AND healer_ddl.noted('guest')::boolean
+	END IF;
+	PERFORM healer_ddl.require_current_roles(role, s.code);
+	IF tag !~ '^DROP ' AND healer_ddl.is_guest(role) OR tag = 'DROP OWNED' AND healer_ddl.noted('guest')::boolean
 	THEN
 		-- after a DROP, an owner may have nothing left
 		RAISE NOTICE 'healer: this % stays on this node, because % can neither create nor grant anything', tag, role;

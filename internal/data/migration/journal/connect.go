@@ -68,7 +68,7 @@ func (m Mesh) connect(ctx context.Context, nodes []topology.NodeState, states []
 	case !begun && len(nodes) < len(m.Nodes):
 		return false, nil
 	}
-	changed, err = m.pass(ctx, nodes, states, install, m.publish, m.subscribe, pin)
+	changed, err = m.pass(ctx, nodes, states, upgrade, m.publish, m.subscribe, pin)
 	if err != nil {
 		return changed, err
 	}
@@ -231,6 +231,14 @@ func install(n topology.NodeState, s State) ([]call, error) {
 // mend comes before all else, because a damaged installation may be unable to tell its settings and its place.
 func (m Mesh) mend(n topology.NodeState, s State) ([]call, error) {
 	if !m.Settings.Record || len(s.Damage) == 0 {
+		return nil, nil
+	}
+	return install(n, s)
+}
+
+// upgrade is install for what mend has left alone.
+func upgrade(n topology.NodeState, s State) ([]call, error) {
+	if len(s.Damage) > 0 && s.Installed() {
 		return nil, nil
 	}
 	return install(n, s)

@@ -57,3 +57,15 @@ func TestCopiedPassOpensNoGate(t *testing.T) {
 	}
 	l.becomes(prices, "500")
 }
+
+func TestNoCommandMakesATableLookNew(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	m := l.client("n1").must("BEGIN", "GRANT SELECT (ctid) ON item TO reader", toCents)
+	late := l.client("n2").start("UPDATE item SET price = price + 1")
+	l.becomes(waiters, "1", "n2")
+	m.must("COMMIT")
+	l.Must(<-late)
+	l.becomes(prices, "501")
+}
