@@ -59,10 +59,25 @@ closes the sessions of a node that fails the check. The output contains no secre
 			return err
 		}
 		h.Cluster, h.TLS, h.CAFile = c.Cluster, c.API.TLS.On(), cmp.Or(h.CAFile, c.API.TLS.CAFile)
+		h.Verdict = verdictWithin(c.Detection, h.Interval)
 		_, err = io.WriteString(cmd.OutOrStdout(), h.String())
 		return err
 	}
 	return cmd
+}
+
+// verdictWithin returns how long agents may take to declare a silent node failed. The timeouts that the file does not
+// set grow with the round trips, of which the interval has three.
+func verdictWithin(d config.Detection, interval time.Duration) time.Duration {
+	const tripsOfProbe, tripsOfSilence = 4, 12
+	trip := interval / 3
+	if !d.Fixed.ProbeTimeout {
+		d.ProbeTimeout = max(d.ProbeTimeout, tripsOfProbe*trip)
+	}
+	if !d.Fixed.SilentAfter {
+		d.SilentAfter = max(d.SilentAfter, tripsOfSilence*trip)
+	}
+	return d.ProbeInterval + d.ProbeTimeout + max(d.SilentAfter, d.FailoverGrace)
 }
 
 // inDNS returns what --dns means; nil if nothing.

@@ -27,6 +27,9 @@ type Config struct {
 	Primary, Writable string
 	// Interval is the time between two checks of the primary, and the limit for connecting to an agent.
 	Interval time.Duration
+	// Verdict is how long the agents may take to declare a node failed. Only then do the others refuse its clients
+	// for lack of its commits, so these must not arrive sooner.
+	Verdict time.Duration
 	// Lag is the limit of /writable; empty for none.
 	Lag string
 	// TLS is set if the agents use it. CAFile has their CA; empty means the system's.
@@ -103,14 +106,22 @@ func (c Config) String() string {
 	fmt.Fprintf(&b, head, c.Cluster, c.account(), c.resolvers())
 	fmt.Fprintf(&b, primary, c.Primary)
 	c.servers(&b, "primary", "/primary\n    http-check send-state",
-		fmt.Sprintf("inter %dms fastinter 50ms downinter %dms", c.Interval.Milliseconds(), (c.Interval/3).Milliseconds()))
+		fmt.Sprintf("inter %dms fastinter 50ms downinter %dms fall 3", c.Interval.Milliseconds(), (c.Interval/3).Milliseconds()))
 	path := "/writable"
 	if c.Lag != "" {
 		path += "?lag=" + c.Lag
 	}
 	fmt.Fprintf(&b, writable, c.Writable)
-	c.servers(&b, "writable", path, fmt.Sprintf("inter %dms", max(c.Interval, time.Second).Milliseconds()))
+	c.servers(&b, "writable", path, c.writableChecks())
 	return b.String()
+}
+
+// writableChecks lets a silent node outlast the verdict, and the time that it takes to see another node's 503. A check
+// that gets no answer takes at least a second, and one that gets a 503 no time. So there are more checks, but closer.
+func (c Config) writableChecks() string {
+	every := max(c.Interval, time.Second)
+	checks := max(3, (c.Verdict+time.Second-1)/time.Second+1)
+	return fmt.Sprintf("inter %dms fastinter %dms fall %d", every.Milliseconds(), (2 * every / (checks - 1)).Milliseconds(), checks)
 }
 
 func (c Config) account() string {
@@ -132,7 +143,7 @@ func (c Config) resolvers() string {
 // start if that fails. So an agent with a name of its own is a server too, which the node's server tracks.
 func (c Config) servers(b *strings.Builder, listener, request, intervals string) {
 	check := "    option httpchk OPTIONS " + request + "\n    http-check expect status 200\n"
-	defaults := "    default-server " + intervals + " fall 3 rise 1"
+	defaults := "    default-server " + intervals + " rise 1"
 	b.WriteString(check + "    # Without shutdown-sessions, clients would stay on a node that is no longer fit.\n" + defaults + " on-marked-down shutdown-sessions\n")
 	var agents strings.Builder
 	for _, s := range c.Servers {
