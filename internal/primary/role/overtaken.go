@@ -17,15 +17,16 @@ type overtaking struct {
 	marks, providers []string
 	since            time.Time
 	standstill       standstill
+	closing          closing
 }
 
 // refuseWhileOvertaken closes the node while the earlier changes arrive, because they overwrite the later ones. It does
-// not if no other node is better, or for a relay, in which the later write wins.
+// not if no other node is better.
 func (s *step) refuseWhileOvertaken() {
 	var marks, late []string
 	var links []primary.Link
 	for _, sub := range s.own.Subscriptions {
-		if len(sub.Overtaken) > 0 && !sub.Relayed() {
+		if len(sub.Overtaken) > 0 {
 			marks = append(marks, sub.Overtaken...)
 			late = append(late, sub.Provider)
 			links = append(links, primary.Link{Node: s.node, Subscription: sub})
@@ -44,7 +45,9 @@ func (s *step) refuseWhileOvertaken() {
 		", and those rows have not been compared yet"
 	s.answer.Findings = append(s.answer.Findings, codes.New("rows_overtaken").Findingf("%s%s", s.node, what))
 	inOrder := func(node string) bool { return s.observed(node).Reachable && !term.Overtaken(s.observed(node)) }
-	if !s.overdue(&o.standstill, late) && slices.ContainsFunc(s.View.Fit, inOrder) {
+	if s.overdue(&o.standstill, late) || !slices.ContainsFunc(s.View.Fit, inOrder) {
+		o.closing = closing{}
+	} else if s.mayClose(&o.closing, "overtaken") {
 		s.answer.Lacks = "it" + what
 	}
 	if t := s.task(ForgetOvertaken, ""); s.repaired(late) && s.readSince(t.ended) {

@@ -22,6 +22,29 @@ type survival struct {
 	// lost are the nodes that were lost at the last step, and open those for which survivalTable is not met yet.
 	lost, open []string
 	standstill standstill
+	closing    closing
+}
+
+// closing is since when a node has had a reason to refuse clients.
+type closing struct{ since time.Time }
+
+// mayClose reports whether the other nodes get this node's commits without delay. Otherwise its clients would move to a
+// node that lacks them, and overwrite what was acknowledged.
+func (s *step) mayClose(c *closing, reason string) bool {
+	if c.since.IsZero() {
+		c.since = s.Now
+	}
+	delivery := Action{Nodes: []string{s.node}, Subscribers: s.otherWriters(), Limit: nodeLimit}
+	return s.ensure(s.task(AwaitApplied, "closing: "+reason), c.since, delivery)
+}
+
+// otherWriters are the nodes between which and this one clients may move. Load balancers may reach one that this agent
+// does not.
+func (s *step) otherWriters() []string {
+	return slices.DeleteFunc(without(s.peers(), s.World.Lost()...), func(peer string) bool {
+		return s.World.Fenced(peer) || s.World.Observation.Rebuilding(peer) ||
+			slices.Contains(s.World.Orders.Policy.Maintenance, peer)
+	})
 }
 
 // standstill measures for how long a node has applied nothing of some origins.
@@ -50,6 +73,9 @@ func survivalTable() []row {
 			return s.unreadConfirmers(s.lostAmong(s.survival.open))
 		}},
 		{holds: "it has all that they have, or that the writer has if that is back", check: (*step).hasWritersTransactions},
+		{holds: "it has what the other survivors have committed", check: func(s *step, since time.Time) string {
+			return s.applied(s.task(AwaitApplied, "survivors"), s.otherWriters(), since)
+		}},
 		{holds: "a second reading of the nodes agrees", check: (*step).readAgain},
 	}
 }
@@ -78,12 +104,18 @@ func (s *step) refuseWhileLacking() {
 	}
 	if why == "" {
 		v.standstill = standstill{}
+		v.closing = closing{}
 		return
 	}
 	replaceable := s.quorumRequired() && primary.Ahead(s.World, s.node, origins, without(s.View.Fit, origins...)) != ""
-	if !s.overdue(&v.standstill, origins) || replaceable {
+	if s.overdue(&v.standstill, origins) && !replaceable {
+		v.closing = closing{}
+		return
+	}
+	s.watch(v.standstill.since)
+	// All survivors close for survivalTable, and each opens only with the others' commits.
+	if len(v.open) > 0 || s.mayClose(&v.closing, "lacking") {
 		s.answer.Lacks = why
-		s.watch(v.standstill.since)
 	}
 }
 

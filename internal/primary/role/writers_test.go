@@ -131,7 +131,32 @@ var writerScripts = []script{
 		n3.from[0].starved = false
 		w.expect("then it is open", w.within(5*second, n3.isWritable) && n3.from[0].overtaken == nil)
 	}},
-	{"unless all have", writers, func(w *world, n1, _, _ *node) {
+	{"but not while its clients would move to a node that lacks their commits", writers, func(w *world, n1, _, n3 *node) {
+		n1.from[2].starved = true
+		n3.from[0].starved = true
+		n3.from[0].overtaken = []string{"mark"}
+		w.expect("it stays open", !w.within(20*second, func() bool { return !n3.isWritable() }))
+		n1.from[2].starved = false
+		w.expect("until they have arrived", w.within(5*second, func() bool { return !n3.isWritable() }))
+	}},
+	{"nor does a laggard send its clients there", balanced, func(w *world, n1, n2, n3 *node) {
+		w.settleTenant(n3)
+		w.promised, n1.reader = false, true
+		w.pass(2 * second)
+		n2.from[0].starved = true
+		n3.lose()
+		w.expect("n1 stays open", !w.within(20*second, func() bool { return !n1.isWritable() }))
+	}},
+	{"with a quorum, a survivor opens only with the commits of the other", writers, func(w *world, n1, n2, n3 *node) {
+		w.settleTenant(n3)
+		n2.from[0].starved = true
+		n3.lose()
+		w.expect("n1 opens", w.within(5*second, func() bool { return w.balanced == n1 }))
+		w.expect("n2 does not", w.staysClosed(n2, 20*second))
+		n2.from[0].starved = false
+		w.expect("until it has caught up", w.within(5*second, n2.isWritable))
+	}},
+	{"no node is closed if all have applied changes out of order", writers, func(w *world, n1, _, _ *node) {
 		for i, n := range w.nodes {
 			n.from[(i+1)%3].starved = true
 			n.from[(i+1)%3].overtaken = []string{"mark"}
