@@ -9,18 +9,25 @@ import (
 	"healer/events"
 )
 
-// roam draws the faults for clients that write from node to node: a late link, the loss of a node, and after its
-// rejoin the loss of another.
+// roam draws the faults for clients that write from node to node: a late link and a frozen agent, in every other pair
+// of seeds a lost route, then the loss of a node, and after its rejoin the loss of another.
 func (g *draw) roam(s *Scenario) {
 	s.Commit = cmp.Or(g.Commit, localCommit)
 	s.Name = fmt.Sprintf("roaming-%s-%d", s.Commit, s.Seed)
-	s.About = "a link is late, and two nodes are lost in turn while others lag"
+	s.About = "a link is late, an agent freezes, and two nodes are lost in turn while others lag"
 	s.Roaming, s.DDLTriggers = true, true
 	g.workload = Workload{None: true}
 
 	g.lateLink(Event{At: g.soon()}, g.others())
 	victims := g.others()
-	g.loseUnevenly(Event{At: g.between(9*time.Second, 10*time.Second)}, victims[0], s.Seed%2 == 0)
+	frozen := fault.Fault{Kind: fault.AgentFreeze, Node: victims[2]} // an agent takes only one fault
+	g.add(Event{At: g.between(time.Second, 3*time.Second), For: 4 * time.Second, Fault: frozen})
+	next := g.between(9*time.Second, 10*time.Second)
+	if s.Seed/2%2 == 0 {
+		s.About += "; before that, two nodes lose their route"
+		next = g.loseRoute(next, g.others()) + g.between(5*time.Second, 8*time.Second)
+	}
+	g.loseUnevenly(Event{At: next}, victims[0], s.Seed%2 == 0)
 	second := Event{After: string(events.NodeRejoined), At: g.between(time.Second, 2*time.Second)}
 	back := g.loseUnevenly(second, victims[1], s.Seed%2 == 1)
 	survivors := g.others(victims[1])
@@ -72,6 +79,19 @@ func (g *draw) lateLink(e Event, ends []string) {
 	e.Fault = fault.Fault{Kind: fault.LinkSlow, Link: fault.Replication, Node: ends[0], Peer: ends[1]}
 	e.Delay = g.between(1500*time.Millisecond, 3*time.Second)
 	g.add(e)
+}
+
+// loseRoute keeps two nodes and their agents from each other's servers, for long enough that a third relays. It returns
+// when the route is back.
+func (g *draw) loseRoute(at time.Duration, ends []string) time.Duration {
+	const lasting = 20 * time.Second
+	kind := pick(g, fault.LinkCut, fault.LinkRefuse)
+	for _, layer := range []fault.Layer{fault.Replication, fault.SQL} {
+		for i := range 2 {
+			g.add(Event{At: at, For: lasting, Fault: fault.Fault{Kind: kind, Link: layer, Node: ends[i], Peer: ends[1-i]}})
+		}
+	}
+	return at + lasting
 }
 
 // loseUnevenly kills a node of which one survivor has less than the others. With unsent, its last transactions reach

@@ -9,7 +9,7 @@ import (
 	"healer/chaos/fault"
 )
 
-// TestRoamingDraws: each scenario is a valid file with a late link, and two nodes that die ahead of a peer and return.
+// TestRoamingDraws: each scenario is a valid file with a late link, a frozen agent, and two nodes that die ahead of a peer and return.
 func TestRoamingDraws(t *testing.T) {
 	for seed := range uint64(60) {
 		commit := []string{localCommit, quorumCommit}[seed/30]
@@ -31,8 +31,10 @@ func TestRoamingDraws(t *testing.T) {
 			}
 		}
 		late := slices.ContainsFunc(s.Schedule, func(e Event) bool { return e.Delay > time.Second })
-		if !late || losses != 2 {
-			t.Errorf("a late link: %t; %d uneven losses:\n%s", late, losses, file)
+		frozen := slices.ContainsFunc(s.Schedule, func(e Event) bool { return e.Kind == fault.AgentFreeze })
+		route := slices.ContainsFunc(s.Schedule, func(e Event) bool { return e.Link == fault.SQL && e.For == 20*time.Second })
+		if !late || !frozen || route != (seed%4 < 2) || losses != 2 {
+			t.Errorf("a late link: %t; a frozen agent: %t; a lost route: %t; %d uneven losses:\n%s", late, frozen, route, losses, file)
 		}
 	}
 }

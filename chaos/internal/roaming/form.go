@@ -88,8 +88,13 @@ func (f form) rowsSQL() string {
 const whereSQL = ` where client = $1 and id = $2`
 
 func (f form) insertSQL() string {
-	rest := f.choose(dropColumn, ", $4", "") + f.choose(fill, "", ", $4")
-	return fmt.Sprintf(`insert into %s values ($1, $2, $3 * %s, $4%s)`, f.name(), f.unit(), rest)
+	columns := "client, id, " + f.value() + ", number" + f.choose(dropColumn, ", note", "") + f.choose(fill, "", ", revision")
+	values := "$1, $2, $3 * " + f.unit() + ", $4" + f.choose(dropColumn, ", $4", "") + f.choose(fill, "", ", $4")
+	if f.table != keyless {
+		columns += ", mail"
+		values += ", concat($1::int, '@', $2::int)"
+	}
+	return fmt.Sprintf(`insert into %s (%s) values (%s)`, f.name(), columns, values)
 }
 
 func (f form) updateSQL() string {

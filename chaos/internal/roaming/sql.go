@@ -46,10 +46,17 @@ func Schema() []string {
 		`alter table ` + keyless + ` replica identity full`,
 	}
 	for _, table := range []string{counter, item, account} {
-		all = append(all, `create table `+table+` (`+columns+`, primary key (client, id))`)
+		all = append(all,
+			`create table `+table+` (`+columns+`, mail text not null unique,
+				label text generated always as ('#' || number::text) stored, primary key (client, id))`,
+			`create table `+entries(table)+` (client int, id int, number int, primary key (client, id, number),
+				foreign key (client, id) references `+table+` on delete cascade)`)
 	}
 	return all
 }
+
+// entries returns the table that has a child for each write to a row of a table with a key.
+func entries(table string) string { return table + "_entry" }
 
 // lockSQL waits for the end of a transaction that the client has given up on this node. Until then it may yet commit.
 const lockSQL = `select pg_advisory_xact_lock(hashtext('roaming'), $1)`
@@ -91,6 +98,9 @@ func (c *client) transact(ctx context.Context, conn *pgx.Conn, w *Write) (histor
 			b.Queue(f.updateSQL(), c.id, id, w.Amounts[i], w.Number)
 		case deleteRows:
 			b.Queue(`delete from `+f.name()+whereSQL, c.id, id)
+		}
+		if c.table != keyless && w.Command != deleteRows {
+			b.Queue(`insert into `+entries(c.table)+` select client, id, $3 from `+f.name()+whereSQL, c.id, id, w.Number)
 		}
 	}
 	b.Queue(`select `+f.rowsSQL(), c.id).QueryRow(func(row pgx.Row) error { return row.Scan(&w.Left) })
