@@ -16,18 +16,24 @@ import (
 )
 
 const (
-	tablesSQL = `create table account (id int primary key, n int, note text);
-create table entry (id uuid primary key default gen_random_uuid(), account int references account, n int)`
+	// The tables customer and visit are like account and entry, except for the second key.
+	tablesSQL = `create table account (id int primary key, n int, note text) with (fillfactor = 80);
+create table entry (id uuid primary key default gen_random_uuid(), parent int references account, n int);
+create table customer (id int primary key, n int, note text unique) with (fillfactor = 80);
+create table visit (id uuid primary key default gen_random_uuid(), parent int references customer, n int)`
+	idleTriggerSQL = `create function nothing() returns trigger language plpgsql as 'begin return null; end';
+create trigger nothing after update on customer for each row execute function nothing()`
 
-	// ownRow and handedRow choose the row for deposit. With handedRow, the two clients of a node take each row of the
+	// ownRow, handedRow and hotRow choose the row for deposit. With handedRow, the two clients of a node take each row of the
 	// next node once, in a scattered order, and fail by a division by zero if none is left.
 	ownRow    = `\set id :node * :rows + random(0, :rows - 1)`
 	handedRow = `\set id (:node + 1) % 3 * :rows + permute(:taken + :client_id, :rows)
 \set taken case when :taken + 2 < :rows then :taken + 2 else 1 / 0 end`
+	hotRow  = `\set id random(0, 99)`
 	deposit = `
 begin;
-update account set n = n + 1 where id = :id;
-insert into entry (account, n) values (:id, 1);
+update %s set n = n + 1 where id = :id;
+insert into %s (parent, n) values (:id, 1);
 commit;`
 
 	// All nodes run conflicting on the first sharedRows rows, for cutFor.
@@ -45,7 +51,9 @@ type writers struct {
 
 // fill has each node insert its own rows, so that it is their origin everywhere.
 func (w writers) fill(ctx context.Context) error {
-	const insert = "insert into account select i, 0, md5(i::text) from generate_series($1::int, $2::int - 1) i"
+	const insert = `with made as (
+	insert into account select i, 0, md5(i::text) from generate_series($1::int, $2::int - 1) i returning *)
+insert into customer table made`
 	for i, node := range w.Names() {
 		if err := w.Exec(ctx, node, insert, i*w.rows, (i+1)*w.rows); err != nil {
 			return err
@@ -69,17 +77,48 @@ func (w writers) load(ctx context.Context, script, flags string) error {
 	})
 }
 
-// rate returns the deposits a second, until all nodes have applied them.
-func (w writers) rate(ctx context.Context, script string) (float64, error) {
-	const count = "select count(*)::float8 from entry"
-	before, err := localpg.Value[float64](ctx, w.Nodes()[0], count)
+// loads measures each choice of rows on each pair of tables.
+func (w writers) loads(ctx context.Context) (all []figures.WritersLoad, _ error) {
+	for _, rows := range []struct{ name, script string }{
+		{"own rows", ownRow}, {"rows that change hands", handedRow}, {"100 hot rows", hotRow},
+	} {
+		for _, t := range []struct{ name, parent, child string }{
+			{"", "account", "entry"}, {", with a second key", "customer", "visit"},
+		} {
+			load, err := w.deposit(ctx, rows.script+fmt.Sprintf(deposit, t.parent, t.child))
+			if err != nil {
+				return nil, err
+			}
+			load.Name = rows.name + t.name
+			all = append(all, load)
+		}
+	}
+	return all, nil
+}
+
+// deposit measures a script until all nodes have applied its transactions.
+func (w writers) deposit(ctx context.Context, script string) (figures.WritersLoad, error) {
+	const counts = `select array[(select count(*) from entry) + (select count(*) from visit),
+	pg_current_wal_lsn() - '0/0']::float8[]`
+	before, err := localpg.Value[[]float64](ctx, w.Nodes()[0], counts)
 	began := time.Now()
 	if err := errors.Join(err, w.load(ctx, script, fmt.Sprint("-T ", w.seconds)), w.WaitCaughtUp(ctx)); err != nil {
-		return 0, err
+		return figures.WritersLoad{}, err
 	}
 	took := time.Since(began)
-	after, err := localpg.Value[float64](ctx, w.Nodes()[0], count)
-	return (after - before) / took.Seconds(), err
+	after, err := localpg.Value[[]float64](ctx, w.Nodes()[0], counts)
+	if err != nil {
+		return figures.WritersLoad{}, err
+	}
+	made := after[0] - before[0]
+	return figures.WritersLoad{Rate: made / took.Seconds(), WAL: (after[1] - before[1]) / made}, nil
+}
+
+// timeBulk times an UPDATE of rows that all nodes have written, in many transactions. It is rolled back.
+func (w writers) timeBulk(ctx context.Context) (seconds float64, _ error) {
+	began := time.Now()
+	err := w.Exec(ctx, w.Names()[0], "begin; update customer set n = n + 1; rollback")
+	return time.Since(began).Seconds(), err
 }
 
 // timeConflicts has all nodes write the same rows while two do not hear each other. The time begins when the links have

@@ -29,7 +29,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	var o options
 	flags := flag.NewFlagSet("writers", flag.ContinueOnError)
 	flags.IntVar(&o.runs, "runs", 3, "how often each cluster is made and measured; the median counts")
-	flags.IntVar(&o.seconds, "seconds", 20, "how long each rate is measured")
+	flags.IntVar(&o.seconds, "seconds", 10, "how long each rate is measured")
 	flags.IntVar(&o.rows, "rows", 100_000, "how many rows each node has; more than it can update in that time")
 	flags.StringVar(&o.program, "program", "bin/healer", "the healer that is measured")
 	flags.StringVar(&o.json, "out", "bench/out/writers.json", "the file for the results")
@@ -65,6 +65,7 @@ func measure(ctx context.Context, o options, agents bool) (r figures.WritersRun,
 	servers := bench.WithTables(3, 0, 1)
 	servers.Load = []string{tablesSQL}
 	servers.Conf["shared_buffers"], servers.Conf["max_wal_size"] = "256MB", "8GB"
+	servers.Conf["full_page_writes"] = "off"   // they would hide the WAL of the transactions
 	servers.Conf["log_min_messages"] = "fatal" // PostgreSQL 18 logs each row that changes hands
 	c, err := localcluster.Start(ctx, servers, bench.Agents(o.program))
 	if err != nil {
@@ -80,11 +81,13 @@ func measure(ctx context.Context, o options, agents bool) (r figures.WritersRun,
 			return r, err
 		}
 	}
-	r.Own, err = w.rate(ctx, ownRow+deposit)
-	if err != nil {
-		return r, err
+	r.Loads, err = w.loads(ctx)
+	if err == nil && !agents {
+		err = w.Exec(ctx, w.Names()[0], idleTriggerSQL)
 	}
-	r.Handed, err = w.rate(ctx, handedRow+deposit)
+	if err == nil {
+		r.Bulk, err = w.timeBulk(ctx)
+	}
 	if err != nil || !agents {
 		return r, err
 	}
