@@ -3,11 +3,13 @@ package clustertest
 import (
 	"errors"
 	"fmt"
+	"strconv"
 	"testing"
 
 	"healer/api"
 	"healer/config"
 	"healer/events"
+	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/topology"
 )
@@ -100,4 +102,32 @@ func TestLinksAreRelayed(t *testing.T) {
 			t.Errorf("without slots for %v: n2 has %d late entries", subscribers, late)
 		}
 	}
+}
+
+// n1 opens each account, n2 adds to it, and n3 does so last, each as soon as its node shows the write before.
+func TestRelayKeepsTheOrderOfRows(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	const schema = `CREATE TABLE wallet (id int PRIMARY KEY, balance int);
+		CREATE TABLE deposit (id int, amount int, PRIMARY KEY (id, amount))`
+	c := newCluster(t, localpg.Options{Links: true, Schema: []string{schema}}, nil)
+	c.cfg.Links.Heal, c.cfg.Schema = config.HealLinks, config.Schema{Heal: config.HealSchema, Triggers: true}
+	c.startAll()
+	c.selects("SELECT healer_ddl.active() AND EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'deposit'::regclass)", "true")
+	c.statusHas()
+	c.Mesh.Link("n1", "n3").Refuse()
+	c.Mesh.Link("n3", "n1").Refuse()
+	c.Exec("n1", "INSERT INTO deposit VALUES (0, 1)")
+	c.Exec("n3", "INSERT INTO deposit VALUES (0, 3)")
+	c.relayedBothWays("n1")
+	for id := 1; id <= 3; id++ {
+		for turn, amount := range []int{1, 10, 100} {
+			node := c.Mesh.Names()[turn]
+			c.selects(fmt.Sprint("SELECT count(*) FROM deposit WHERE id = ", id), strconv.Itoa(turn), node)
+			c.script(node, fmt.Sprintf(`INSERT INTO deposit VALUES (%d, %d); INSERT INTO wallet VALUES (%[1]d, %[2]d)
+				ON CONFLICT (id) DO UPDATE SET balance = wallet.balance + excluded.balance`, id, amount))
+		}
+	}
+	c.selects(balances, "111 111 111")
+	c.selects("SELECT count(*) FROM pg_replication_origin WHERE roname ~ 'overtaken'", "0")
 }

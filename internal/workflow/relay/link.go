@@ -214,7 +214,7 @@ func (l *relayed) subscribe(ctx context.Context) (executor.Result, error) {
 		l.confirmed = slot.Confirmed
 	}
 	l.awaits = len(l.round.plan.Survivors) > 0
-	report, touched, err := l.carry(ctx)
+	report, touched, err := l.carry(ctx, &l.round.first)
 	l.awaits, l.carried = false, l.laggard.From
 	res := saying("%d transactions of %s applied on %s, %d row changes, %d conflicts, up to %s",
 		report.Applied, l.Provider, l.Target, report.Rows, report.Conflicts.Total(), l.carried)
@@ -227,8 +227,12 @@ func (l *relayed) subscribe(ctx context.Context) (executor.Result, error) {
 }
 
 // carry replays what the source has flushed, starting where the last replay ended.
-func (l *relayed) carry(ctx context.Context) (apply.Report, *keyset.Touched, error) {
+func (l *relayed) carry(ctx context.Context, common *cut) (apply.Report, *keyset.Touched, error) {
 	_, theirs, err := l.round.Subscription(l.Source, l.Provider)
+	if err != nil {
+		return apply.Report{}, nil, err
+	}
+	end, err := common.limit(ctx, l)
 	if err != nil {
 		return apply.Report{}, nil, err
 	}
@@ -240,6 +244,10 @@ func (l *relayed) carry(ctx context.Context) (apply.Report, *keyset.Touched, err
 	theirs, err = l.round.unfenced(ctx, l.Provider, l.Source)
 	if err != nil || theirs.TakenOver() {
 		return apply.Report{}, nil, cmp.Or(err, changed(l.Provider, l.Source))
+	}
+	if end < to {
+		to = end
+		l.confirmed = min(l.confirmed, end)
 	}
 	if l.Follows && to > l.laggard.From {
 		if err := l.follow(ctx); err != nil {

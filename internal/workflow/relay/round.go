@@ -48,6 +48,8 @@ type Round struct {
 	locks  step.Locks
 	plan   planner.Plan
 	links  []*relayed
+	// first is where the step subscribe ends.
+	first cut
 	// compared is set once the rows are found equal. stuck is set if another round would not make them equal.
 	compared, stuck bool
 }

@@ -26,10 +26,12 @@ import (
 )
 
 const (
-	// relayWait limits each wait for the links that are not relayed, because nothing is relayed meanwhile.
+	// relayWait limits each wait for the links that are not relayed, because a replay stands still meanwhile.
 	relayWait = 10 * time.Second
 	// relayReadings is how often a round reads a row that differs: enough to confirm that, repair it, and look again.
 	relayReadings = 5
+	// carryEvery is how often a round relays more while it waits for the subscriptions.
+	carryEvery = 100 * time.Millisecond
 )
 
 // others implements gap.Others for the replay of a relayed link. It removes no outdated rows for failing apply workers: all
@@ -38,6 +40,9 @@ type others struct{ l *relayed }
 
 // Settle implements gap.Others by waiting for the other links to catch up. A failure matters only before the gap is applied,
 // when a conflict over a unique value depends on the wait. Afterwards only the comparison does, and that can be postponed.
+//
+// An apply worker of a target may be waiting for transactions that are yet to be relayed. What it has applied until then is
+// in the source's WAL, and what follows is later than the replay, so Settle can do without its link.
 func (m others) Settle(ctx context.Context) (topology.LSN, error) {
 	l := m.l
 	at, _ := l.laggard.Progress()
@@ -45,7 +50,13 @@ func (m others) Settle(ctx context.Context) (topology.LSN, error) {
 	if applied && !l.awaits {
 		return 0, nil
 	}
-	err := l.round.await(ctx, func(*relayed) bool { return true })
+	var err error
+	if !applied {
+		err = l.round.await(ctx, l.round.relays)
+	}
+	if applied || err != nil && l.round.awaitsRelay(ctx) {
+		err = l.round.await(ctx, l.round.reachesTarget)
+	}
 	if l.awaits {
 		l.caughtUp = applied && err == nil
 	}
@@ -61,12 +72,25 @@ func (others) Free(context.Context, *keyset.Touched) {}
 // Concede implements gap.Others.
 func (others) Concede(context.Context, unblock.Concession) (bool, error) { return false, nil }
 
-// await waits for all links to catch up, except the round's links for which skip is true.
-func (r *Round) await(ctx context.Context, skip func(*relayed) bool) error {
-	err := r.awaitLinks(ctx, slices.DeleteFunc(step.Mutual(r.Observation().Names()), func(p engine.Pair) bool {
-		l := r.link(p.From, p.To)
-		return l != nil && skip(l)
-	}))
+func (r *Round) relays(p engine.Pair) bool { return r.link(p.From, p.To) != nil }
+
+func (r *Round) reachesTarget(p engine.Pair) bool {
+	return slices.ContainsFunc(r.links, func(l *relayed) bool { return l.Target == p.To })
+}
+
+const waitingSQL = `SELECT to_jsonb(EXISTS (SELECT FROM pg_stat_subscription JOIN pg_stat_activity USING (pid)
+	WHERE application_name = ('healer: waiting for ' || $1::text)::name))`
+
+// awaitsRelay reports whether an apply worker is seen to wait for one of the round's links.
+func (r *Round) awaitsRelay(ctx context.Context) bool {
+	return slices.ContainsFunc(r.links, func(l *relayed) (waits bool) {
+		return r.Servers[l.Target].JSON(ctx, &waits, waitingSQL, l.Provider) == nil && waits
+	})
+}
+
+// await waits for all links to catch up, except those for which skip is true.
+func (r *Round) await(ctx context.Context, skip func(engine.Pair) bool) error {
+	err := r.awaitLinks(ctx, slices.DeleteFunc(step.Mutual(r.Observation().Names()), skip))
 	if err != nil && !linkheal.Undecided(err) {
 		return codes.New(executor.CodeDeadline).Transient().
 			Errorf("cannot forward the changes of a broken subscription through a third node yet, "+
@@ -82,16 +106,39 @@ func (r *Round) awaitLinks(ctx context.Context, pairs []engine.Pair) error {
 }
 
 // barrier waits for the subscriptions, and then relays what they have delivered to the sources (the nodes through which links are
-// relayed). The next round compares the rows of those transactions.
+// relayed). It relays meanwhile too, because apply workers wait for the transactions on which theirs build. The next round
+// compares the rows of all those transactions.
 func (r *Round) barrier(ctx context.Context) error {
-	if err := r.await(ctx, func(l *relayed) bool { return !l.connected }); err != nil {
-		return err
+	waiting, stop := context.WithCancel(ctx)
+	defer stop()
+	delivered := make(chan error, 1)
+	go func() {
+		delivered <- r.await(waiting, func(p engine.Pair) bool { return r.relays(p) && !r.link(p.From, p.To).connected })
+	}()
+	for {
+		select {
+		case err := <-delivered:
+			if err != nil {
+				return err
+			}
+			return r.carryAll(ctx)
+		case <-time.After(carryEvery):
+		}
+		if err := r.carryAll(ctx); err != nil {
+			stop()
+			<-delivered //nolint:errcheck // it has been cancelled
+			return err
+		}
 	}
+}
+
+func (r *Round) carryAll(ctx context.Context) error {
 	var g errgroup.Group
+	var common cut
 	for _, l := range r.links {
 		if !l.connected {
 			g.Go(func() error {
-				_, touched, err := l.carry(ctx)
+				_, touched, err := l.carry(ctx, &common)
 				return errors.Join(err, touched.Close())
 			})
 		}
