@@ -3,6 +3,7 @@ package journal
 import (
 	"context"
 	"slices"
+	"time"
 
 	"healer/internal/concurrent/parallel"
 	"healer/postgres"
@@ -37,5 +38,14 @@ func Remove(ctx context.Context, s *postgres.Server) error {
 	if err != nil || !state.Installed() && len(state.Damage) == 0 {
 		return err
 	}
-	return run(ctx, s, []call{{sql: "SELECT healer_ddl.uninstall()"}})
+	const lockNotAvailable, patience = "55P03", 30 * time.Second
+	for began := time.Now(); ; {
+		err := run(ctx, s, []call{{sql: "SELECT healer_ddl.uninstall()"}})
+		if !postgres.Is(err, lockNotAvailable) || time.Since(began) > patience {
+			return err
+		}
+		if err := postgres.Pause(ctx, time.Second/2); err != nil { // for the clients that have queued meanwhile
+			return err
+		}
+	}
 }
