@@ -97,10 +97,22 @@ func (a *agent) jobs(w *work) []periodic.Job {
 		}, {
 			Name: "read the state of the event triggers of " + node, Off: !a.Config.Schema.Triggers,
 			Every: time.Second, When: answers(node),
-			Run: w.facts.RecordingCheck(node),
+			Run: w.checkRecording(node),
 		}}...)
 	}
 	return jobs
+}
+
+// checkRecording also starts a recorder for clients that have given up, since these may not ask again.
+func (w *work) checkRecording(node string) func(context.Context, planner.World) error {
+	check := w.facts.RecordingCheck(node)
+	return func(ctx context.Context, s planner.World) error {
+		err := check(ctx, s)
+		if err == nil && w.facts.Unanswered(node) && s.Orders.Policy.Mode != planner.ModeObserve {
+			w.recorders.Wake(node)
+		}
+		return err
+	}
 }
 
 func answers(node string) func(planner.World) bool {

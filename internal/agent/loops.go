@@ -36,6 +36,7 @@ func (a *agent) startWork(ctx context.Context) error {
 	w.auditor.Start(ctx, &w.background)
 	w.background.Go(func() { w.schemaSync.Run(ctx, a.view.Newer) })
 	if a.Config.Schema.Triggers && !a.oneWriter() {
+		w.background.Go(func() { w.recorders.Run(ctx) })
 		w.background.Go(func() { a.serveLocks(ctx, w) })
 	}
 	if own, _ := a.Config.Node(a.Node); a.keepsSlots() {
@@ -81,6 +82,7 @@ func (a *agent) serveLocks(ctx context.Context, w *work) {
 			return w.orders.Policy().Mode != planner.ModeObserve && !slices.Contains(w.observer.Lost(), node)
 		},
 		Mixed: func() bool { return a.member.View().SomeOutdated },
+		Woken: w.recorders.Wake,
 	}.Run(ctx)
 }
 

@@ -25,6 +25,7 @@ import (
 	"healer/internal/agent/upkeep"
 	"healer/internal/codes"
 	"healer/internal/data/migration/drift"
+	"healer/internal/data/migration/recorder"
 	"healer/internal/data/repair/repairs"
 	"healer/internal/data/roles"
 	"healer/internal/health/flow"
@@ -52,6 +53,7 @@ type work struct {
 	finder     linkheal.Finder
 	facts      *facts.Facts
 	disk       *facts.WALDisk
+	recorders  *recorder.Recorders
 	observer   *observe.Observer
 	scheduler  *reconcile.Scheduler
 	schemaSync *schemasync.Loop
@@ -119,6 +121,7 @@ func (a *agent) wireObserving(w *work) {
 		Survey: survey.Survey{Config: a.Config, Engine: a.engine, Servers: a.servers},
 		Shared: w.findings, Schemas: w.schemas,
 	}
+	w.recorders = recorder.New(a.Node, a.servers, a.Log)
 	w.disk = &facts.WALDisk{Server: a.servers[a.Node]}
 	w.observer = &observe.Observer{
 		Config: a.Config, Node: a.Node, Engine: a.engine, Detector: a.detector, Orders: w.orders, Table: w.table,

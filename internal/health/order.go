@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"healer/config"
+	"healer/internal/codes"
 	"healer/internal/data/migration/journal"
 	"healer/topology"
 )
@@ -21,6 +22,8 @@ func rowOrder(f Facts, n topology.NodeState) []Finding {
 	case wanted.Unordered:
 		found.Severity = Info
 		why, found.Remedy = "schema.row_order is false", "remove that key, and reload the agents"
+	case server.Unanswered(n.Name) != nil:
+		return server.Unanswered(n.Name)
 	case s == nil, len(f.Agents) == 0 && (s.CanOrder || s.Superuser):
 		return nil // noTriggersKey says it, or nothing is wrong before the agents' first start
 	case !s.CanOrder:
@@ -37,6 +40,16 @@ func rowOrder(f Facts, n topology.NodeState) []Finding {
 	}
 	found.Detail = why + ", so " + overtakingRisk
 	return []Finding{found}
+}
+
+// Unanswered reports a node whose clients get no records from any agent.
+func (s Server) Unanswered(node string) []Finding {
+	if s.Journal == nil || !s.Journal.Unanswered || s.Journal.Settings.Origins == nil {
+		return nil
+	}
+	return []Finding{codes.New(journal.CodeUnordered).On(node).
+		Remedyf("start or upgrade the agents, and see that %s has a free connection for them", node).
+		Reportf(Warning, "rows are kept in order only in part, because no agent has answered the node's clients, so %s", overtakingRisk)}
 }
 
 func mayOvertake(c config.Config) bool {

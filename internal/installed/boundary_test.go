@@ -82,6 +82,7 @@ func TestOtherRolesMayUseOnlyWhatIsListed(t *testing.T) {
 	l.Exec("n1", `INSERT INTO healer_ddl.staged VALUES ('["secret"]')`)
 	l.run("n1", "reader", `DO $$ BEGIN
 		ASSERT healer_ddl.filling('salary'::regclass, '["pin"]') IS NULL AND NOT EXISTS (SELECT healer_ddl.staged_rows());
+		ASSERT NOT healer_ddl.lacks_record('1000');
 		ASSERT pg_current_xact_id_if_assigned() IS NULL;
 	END $$`)
 }
@@ -139,11 +140,10 @@ func TestNoSettingDecidesAnything(t *testing.T) {
 		l.expect("n2", "concat(who(), ' ', to_regclass('b'), ' ', to_regproc('triggered_change_notification') IS NULL)", "app b f")
 		l.expect("n2", "SELECT made FROM made", l.Text("n1", "SELECT made::text FROM made"))
 		l.migrate("DROP FUNCTION who; DROP EXTENSION tcn; DROP TABLE made; DROP VIEW a, b; UPDATE account SET balance = 1")
-		l.run("n2", "reader", `DO $$ BEGIN
-			PERFORM meddle();
-			UPDATE account SET balance = 2;
-			ASSERT pg_stat_get_xact_tuples_inserted('healer_ddl.journal'::regclass) = 1, 'the order is not recorded';
-		END $$`)
+		version := l.Text("n2", "SELECT xmin::text FROM account")
+		l.run("n2", "reader", "SELECT meddle(); UPDATE account SET balance = 2")
+		l.expect("n2", "SELECT last_value > "+version+" FROM healer_ddl.covered", "true")
+		l.delivered()
 	}
 	l.delivered()
 	journaltest.Alike(l.Lab, "n1")

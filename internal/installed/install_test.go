@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"healer/internal/data/migration/journal"
 	"healer/internal/data/migration/journal/journaltest"
 	"healer/internal/installed"
 	"healer/internal/lab/localpg"
@@ -31,7 +32,7 @@ func TestInstallingAgainHoldsUpNobody(t *testing.T) {
 	l := ordered(t)
 	l.migrate("INSERT INTO account VALUES (1, 0), (2, 0)")
 	batch := l.session("n2", "app").PgConn()
-	l.Must(batch.Exec(t.Context(), "BEGIN; UPDATE account SET balance = 1 WHERE id = 1; INSERT INTO first VALUES (1)").Close())
+	l.Must(batch.Exec(t.Context(), "BEGIN; UPDATE account SET balance = 1 WHERE id = 1; CREATE VIEW v AS SELECT").Close())
 	if written := l.reinstall("n2"); written != "" {
 		t.Errorf("nothing differs, but it has written %s", written)
 	}
@@ -165,4 +166,20 @@ func TestSchemaThatTheOwnerMakesMeanwhileIsRefused(t *testing.T) {
 	}
 	l.refused("postgres", installed.Script("healer"), "belongs to a role that is no superuser")
 	l.expect("n1", "SELECT count(*) FROM pg_proc WHERE pronamespace = 'healer_ddl'::regnamespace", "0")
+}
+
+func TestUninstallingDeadlocksWithNoClient(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := ordered(t)
+	l.migrate("INSERT INTO account VALUES (1, 0); ALTER TABLE account ADD note text")
+	_, err := l.mesh.Stop(t.Context())
+	l.Must(err)
+	client := l.session("n1", "app").PgConn()
+	l.Must(client.Exec(t.Context(), "BEGIN; SELECT FROM account").Close())
+	removed := make(chan error, 1)
+	go func() { removed <- journal.Remove(t.Context(), l.mesh.Servers["n1"]) }()
+	l.becomes("n1", "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'account'::regclass", "1")
+	l.Must(client.Exec(t.Context(), "UPDATE account SET note = 'x'; COMMIT").Close(), <-removed)
+	l.expect("n1", "to_regnamespace('healer_ddl') IS NULL", "true")
 }

@@ -102,7 +102,7 @@ func TestEmergencySwitch(t *testing.T) {
 	open := l.session("n2", "app").PgConn()
 	l.Must(open.Exec(t.Context(), "BEGIN; INSERT INTO person VALUES (1, 'a', 0)").Close())
 	l.Everywhere(breakSQL)
-	l.refused("app", "DELETE FROM account", "broken")
+	l.refused("app", "INSERT INTO account VALUES (9, 0)", "broken")
 	l.refused("app", "CREATE INDEX ON account (balance)", "broken")
 
 	l.Everywhere(emergencySwitch(t))

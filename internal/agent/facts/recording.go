@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"healer/internal/agent/periodic"
+	"healer/internal/data/migration/journal"
 	"healer/internal/health"
 	"healer/planner"
 	"healer/topology"
@@ -65,8 +66,17 @@ func (f *Facts) readRecording(ctx context.Context, node string, obs topology.Obs
 func (f *Facts) FailsToRecord(node string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return len(f.unrecorded[node]) > 0
+	return slices.ContainsFunc(f.unrecorded[node], isAboutMigrations)
 }
+
+// Unanswered reports whether a node's clients were last seen to get no records of the order of rows.
+func (f *Facts) Unanswered(node string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.ContainsFunc(f.unrecorded[node], func(found health.Finding) bool { return !isAboutMigrations(found) })
+}
+
+func isAboutMigrations(f health.Finding) bool { return f.Code != journal.CodeUnordered }
 
 // Unrecording returns the nodes that fail to record. With several writers that counts only after recordingGrace, since
 // their commits can wait for each other while they have no receivers.
@@ -78,7 +88,7 @@ func (f *Facts) Unrecording(now time.Time, oneWriter bool) (nodes []string) {
 		failing = f.overdueRecording(now)
 	}
 	for node, why := range failing {
-		if len(why) > 0 {
+		if slices.ContainsFunc(why, isAboutMigrations) {
 			nodes = append(nodes, node)
 		}
 	}

@@ -70,7 +70,8 @@ func (s Survey) readJournal(ctx context.Context, n topology.NodeState, obs topol
 	return err
 }
 
-// Unrecorded returns why a node does not record its schema changes, if the configuration asks for that.
+// Unrecorded returns why a node does not record its schema changes or the order of its rows, if the configuration
+// asks for that.
 func (s Survey) Unrecorded(ctx context.Context, n topology.NodeState, obs topology.Observation) ([]health.Finding, error) {
 	ctx, cancel := context.WithTimeout(ctx, readLimit)
 	defer cancel()
@@ -78,7 +79,7 @@ func (s Survey) Unrecorded(ctx context.Context, n topology.NodeState, obs topolo
 	if err := s.readJournal(ctx, n, obs, &server); err != nil {
 		return nil, err
 	}
-	return server.Unrecorded(n.Name, obs, s.Config.Schema.OutsideReaders), nil
+	return append(server.Unrecorded(n.Name, obs, s.Config.Schema.OutsideReaders), server.Unanswered(n.Name)...), nil
 }
 
 // readReadmitRights asks what a readmission asks of each survivor, where agents readmit.

@@ -1,4 +1,80 @@
 -- The triggers that keep rows in order. They are internal, so no dump and no comparison of schemas has them.
+-- None fires BEFORE a row: that would take stronger row locks, and have generated columns computed anew.
+
+-- The full id of a recent transaction; NULL unless this one has written.
+CREATE OR REPLACE FUNCTION healer_ddl.widened(id xid) RETURNS bigint LANGUAGE sql STABLE AS $$
+	SELECT pg_current_xact_id_if_assigned()::text::bigint + age(pg_current_xact_id_if_assigned()::xid) - age(id)
+$$;
+
+-- The condition of order_change(): whether a version is another node's, and lacks a record. It asks for one at once, so
+-- a statement over many rows queues the trigger for few of them.
+CREATE OR REPLACE FUNCTION healer_ddl.lacks_record(writer xid) RETURNS boolean LANGUAGE plpgsql STABLE
+SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF healer_ddl.widened(writer) >= coalesce(pg_sequence_last_value('healer_ddl.covered'), 0) IS NOT TRUE THEN
+		RETURN false;
+	ELSIF current_setting('track_commit_timestamp') = 'off' THEN
+		RETURN false;
+	ELSIF (pg_xact_commit_timestamp_origin(writer)).roident <> 0 THEN
+		RETURN healer_ddl.ask_for_record();
+	ELSIF age(writer) > 10000 AND clock_timestamp() > statement_timestamp() + '50 ms' THEN
+		-- Each such origin may have to be read from a file. A record saves that for the rest of a long statement.
+		PERFORM healer_ddl.ask_for_record();
+	END IF;
+	RETURN false;
+END $$;
+
+-- While an applier's transaction is open, no record covers later ones. A statement then needs one of its own, but no
+-- more, because its triggers fire after its last row.
+CREATE OR REPLACE FUNCTION healer_ddl.order_change() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	statement bigint := hashtextextended(concat(pg_current_xact_id(), ' ', OLD.cmax), 0);
+BEGIN
+	IF TG_WHEN = 'BEFORE' THEN
+		-- the table has the trigger of release 0.7 until an agent can lock it
+		PERFORM healer_ddl.come_after(NULL);
+	ELSIF statement IS DISTINCT FROM pg_sequence_last_value('healer_ddl.last_served') THEN
+		IF healer_ddl.await_record(healer_ddl.widened(OLD.xmin)) THEN
+			PERFORM setval('healer_ddl.last_served', statement);
+		END IF;
+	END IF;
+	RETURN CASE TG_OP WHEN 'DELETE' THEN OLD ELSE NEW END;
+END $$;
+
+-- A row that is inserted again has no old version, so the last DELETE of any table stands in for it.
+CREATE OR REPLACE FUNCTION healer_ddl.note_deletion() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	own bigint := pg_current_xact_id()::text;
+BEGIN
+	IF own > coalesce(pg_sequence_last_value('healer_ddl.removed'), 0) AND pg_replication_origin_session_is_setup()
+		AND current_setting('transaction_read_only') = 'off'
+	THEN
+		own := setval('healer_ddl.removed', own);
+	END IF;
+	RETURN OLD;
+END $$;
+
+CREATE OR REPLACE FUNCTION healer_ddl.order_insert() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF pg_sequence_last_value('healer_ddl.removed') >= coalesce(pg_sequence_last_value('healer_ddl.covered'), 0) THEN
+		PERFORM healer_ddl.await_record(pg_sequence_last_value('healer_ddl.removed'));
+	END IF;
+	RETURN NULL;
+END $$;
+
+-- While no recorder answers, as with agents of release 0.7, a statement begins with a record in its own transaction.
+-- That misses the versions that arrive while it runs.
+CREATE OR REPLACE FUNCTION healer_ddl.order_statement() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	IF pg_sequence_last_value('healer_ddl.asked') = 1 THEN
+		PERFORM healer_ddl.come_after(NULL);
+	END IF;
+	RETURN NULL;
+END $$;
 
 -- Whether clients choose the values of one of a table's unique keys, and so are likely to use them again.
 CREATE OR REPLACE FUNCTION healer_ddl.has_natural_key(rel oid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -9,21 +85,6 @@ BEGIN
 			AND (attidentity <> '' OR attgenerated = '' AND starts_with(adbin::text, '{FUNCEXPR'))));
 END $$;
 
--- With a BEFORE UPDATE row trigger, PostgreSQL locks a row FOR UPDATE if a unique column is generated or assigned, even
--- to its old value, as many ORMs do. Clients could then deadlock with the checks of foreign keys. A part of a table
--- counts only with its parents, because only the table that a statement names fires its statement triggers.
-CREATE OR REPLACE FUNCTION healer_ddl.locks_too_much(rel oid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
-BEGIN
-	RETURN EXISTS (
-			SELECT FROM pg_trigger
-			WHERE tgrelid = rel AND rel = (SELECT confrelid FROM pg_constraint WHERE oid = tgconstraint))
-		AND EXISTS (
-			SELECT FROM pg_index JOIN pg_attribute ON attrelid = rel AND attnum = ANY (indkey[:indnkeyatts - 1])
-			WHERE indrelid = rel AND indisunique AND indexprs IS NULL AND indpred IS NULL
-				AND (NOT indisprimary OR attgenerated <> ''))
-		AND (SELECT bool_and(healer_ddl.locks_too_much(inhparent)) FROM pg_inherits WHERE inhrelid = rel) IS NOT FALSE;
-END $$;
-
 -- The functions of the triggers that a table should have, and of those that it has. A session keeps the plans that it
 -- made while pg_trigger was empty, and these would read all of it for each table.
 CREATE OR REPLACE FUNCTION healer_ddl.order_triggers(rel oid, ordered boolean, OUT wanted text[], OUT present text[])
@@ -31,11 +92,11 @@ LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off SET plan_cache_mo
 DECLARE
 	kind "char" := (SELECT relkind FROM pg_class WHERE oid = rel AND relnamespace <> 'healer_ddl'::regnamespace);
 	natural_key boolean;
-	by_statement boolean;
 BEGIN
-	-- One that somebody has disabled or renamed gets a suffix, so that it is replaced.
+	-- One of release 0.7, or one that somebody has disabled or renamed, gets a suffix, so that it is replaced.
 	present := ARRAY(
 		SELECT proname || CASE WHEN tgname = '_healer_' || proname
+			AND (tgtype & 2 = 0 OR proname = 'order_statement')
 			AND tgenabled = CASE proname WHEN 'note_deletion' THEN 'R' ELSE 'O' END THEN '' ELSE ' altered' END
 		FROM pg_trigger, LATERAL (SELECT proname, pronamespace FROM pg_proc WHERE oid = tgfoid OFFSET 0) p
 		WHERE tgrelid = rel AND pronamespace = 'healer_ddl'::regnamespace AND proname ~ '^(order_|note_deletion)'
@@ -43,12 +104,11 @@ BEGIN
 	wanted := '{}';
 	IF ordered AND kind IN ('r', 'p') THEN
 		natural_key := healer_ddl.has_natural_key(rel);
-		by_statement := healer_ddl.locks_too_much(rel);
 		wanted := array_remove(ARRAY[
 			CASE WHEN kind = 'r' AND natural_key THEN 'note_deletion' END,
-			CASE WHEN kind = 'r' AND NOT by_statement THEN 'order_change' END,
+			CASE WHEN kind = 'r' THEN 'order_change' END,
 			CASE WHEN natural_key THEN 'order_insert' END,
-			CASE WHEN by_statement THEN 'order_statement' END], NULL);
+			'order_statement'], NULL);
 	END IF;
 END $$;
 
@@ -70,7 +130,6 @@ SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 	ORDER BY id
 $$;
 
--- A WHEN clause would cost more than the call that it saves, because PostgreSQL parses it for each statement.
 CREATE OR REPLACE FUNCTION healer_ddl.set_order_triggers(rel regclass, ordered boolean) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -81,11 +140,11 @@ BEGIN
 		PERFORM healer_ddl.drop_triggers(rel, to_regproc('healer_ddl.' || split_part(name, ' ', 1)));
 	END LOOP;
 	FOR name IN SELECT unnest(t.wanted) EXCEPT SELECT unnest(t.present) LOOP
-		EXECUTE format('CREATE TRIGGER _healer_%1$s BEFORE ' || CASE name
-			WHEN 'order_insert' THEN 'INSERT ON %2$s'
-			WHEN 'order_statement' THEN 'UPDATE OR DELETE ON %2$s'
-			WHEN 'note_deletion' THEN 'DELETE ON %2$s FOR EACH ROW'
-			ELSE 'UPDATE OR DELETE ON %2$s FOR EACH ROW'
+		EXECUTE format('CREATE TRIGGER _healer_%1$s ' || CASE name
+			WHEN 'order_insert' THEN 'AFTER INSERT ON %2$s'
+			WHEN 'order_statement' THEN 'BEFORE UPDATE OR DELETE ON %2$s'
+			WHEN 'note_deletion' THEN 'AFTER DELETE ON %2$s FOR EACH ROW'
+			ELSE 'AFTER UPDATE OR DELETE ON %2$s FOR EACH ROW WHEN (healer_ddl.lacks_record(OLD.xmin))'
 			END || ' EXECUTE FUNCTION healer_ddl.%1$s()', name, rel);
 		UPDATE pg_trigger
 		SET tgisinternal = true, tgenabled = CASE name WHEN 'note_deletion' THEN 'R' ELSE tgenabled END

@@ -1,88 +1,4 @@
--- n1 writes a row, n2 sees that and writes it again, and n3 may get the two in either order. So before a client changes
--- a version of n1, its transaction records "after n1 at LSN",
--- and whoever applies that waits until the node is that far.
-
--- The replication origin of each peer on this node. It is NULL unless rows are kept in order.
-CREATE OR REPLACE FUNCTION healer_ddl.origins() RETURNS jsonb LANGUAGE sql AS $$
-	SELECT healer_ddl.settings() -> 'origins' -> coalesce(pg_sequence_last_value('healer_ddl.place'), 0)::text
-$$;
-
--- Records that this transaction comes after all that the node has applied of the peer with that origin, or of every
--- peer if it is NULL. That includes each visible version, because PostgreSQL moves the progress first. To earlier
--- releases, the record is a backfill of no table. The Go package wal knows how its text begins.
-CREATE OR REPLACE FUNCTION healer_ddl.come_after(id oid) RETURNS void LANGUAGE plpgsql AS $$
-DECLARE
-	node text;
-	origin text;
-	lsn text;
-BEGIN
-	FOR node, origin, lsn IN
-		SELECT key, value, pg_replication_origin_progress(value, false) FROM jsonb_each_text(healer_ddl.origins())
-		WHERE pg_replication_origin_oid(value) IS NOT NULL
-			AND (id IS NULL
-				OR id IN (pg_replication_origin_oid(value), pg_replication_origin_oid('healer:repair:' || key)))
-	LOOP
-		IF lsn <> coalesce(healer_ddl.noted('after ' || origin), '') AND NOT pg_replication_origin_session_is_setup()
-		THEN
-			PERFORM healer_ddl.note('after ' || origin, lsn);
-			PERFORM healer_ddl.emit(jsonb_build_object('kind', 'columns',
-				'after', jsonb_build_object('node', node, 'lsn', lsn, 'at', date_part('epoch', clock_timestamp()))));
-		END IF;
-	END LOOP;
-END $$;
-
--- For the tables that must have no row trigger; see locks_too_much().
-CREATE OR REPLACE FUNCTION healer_ddl.order_statement() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp AS $$
-BEGIN
-	PERFORM healer_ddl.come_after(NULL);
-	RETURN NULL;
-END $$;
-
--- One origin's transactions are applied one by one, so a record also covers those with older ids, and all that had
--- ended before it. That keeps it cheap to change many rows.
-CREATE OR REPLACE FUNCTION healer_ddl.order_change() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp AS $$
-DECLARE
-	id oid := CASE
-		WHEN current_setting('track_commit_timestamp') = 'on' THEN (pg_xact_commit_timestamp_origin(OLD.xmin)).roident
-	END;
-BEGIN
-	IF id <> 0 THEN
-		IF age(OLD.xmin) >= healer_ddl.noted('covered ' || id)::integer IS NOT TRUE THEN
-			PERFORM healer_ddl.note('covered ' || id,
-				least(age(OLD.xmin), age(pg_snapshot_xmin(pg_current_snapshot())::xid) + 1)::text);
-			PERFORM healer_ddl.come_after(id);
-		END IF;
-	END IF;
-	IF TG_OP = 'DELETE' THEN
-		RETURN OLD;
-	END IF;
-	RETURN NEW;
-END $$;
-
--- The row is seldom renewed, because clients have to read past the versions that an old snapshot retains.
-CREATE OR REPLACE FUNCTION healer_ddl.note_deletion() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp AS $$
-DECLARE
-	rel oid := coalesce(pg_partition_root(TG_RELID)::oid, TG_RELID);
-BEGIN
-	PERFORM FROM healer_ddl.deletions WHERE (relid, pid) = (rel, pg_backend_pid()) AND at > now() - interval '10 s';
-	IF NOT FOUND AND pg_replication_origin_session_is_setup() AND current_setting('transaction_read_only') = 'off' THEN
-		INSERT INTO healer_ddl.deletions VALUES (rel, pg_backend_pid(), clock_timestamp())
-		ON CONFLICT (relid, pid) DO UPDATE SET at = excluded.at;
-	END IF;
-	RETURN OLD;
-END $$;
-
-CREATE OR REPLACE FUNCTION healer_ddl.order_insert() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp AS $$
-BEGIN
-	PERFORM healer_ddl.come_after((pg_xact_commit_timestamp_origin(xmin)).roident) FROM healer_ddl.deletions
-	WHERE relid = coalesce(pg_partition_root(TG_RELID)::oid, TG_RELID) AND at > now() - interval '70 s'
-		AND current_setting('track_commit_timestamp') = 'on';
-	RETURN NULL;
-END $$;
+-- How a node obeys the records of records.sql.
 
 -- Whether a subscription's worker has got past an LSN. Its progress does not show a transaction that changed no row.
 CREATE OR REPLACE FUNCTION healer_ddl.worker_has_passed(sub oid, lsn pg_lsn) RETURNS boolean LANGUAGE plpgsql AS $$
@@ -93,7 +9,8 @@ BEGIN
 			AND (w.received_lsn > lsn OR w.latest_end_lsn >= lsn));
 END $$;
 
--- Whether whoever applies a subscription's transactions waits for a lock of this session, perhaps behind others.
+-- Whether whoever applies a subscription's transactions waits for a lock of this session, perhaps behind others. Only
+-- a record of come_after() can follow changes.
 -- A migration's gates wait for it too, and would open if it stepped back for them, or for those in their queue.
 CREATE OR REPLACE FUNCTION healer_ddl.holds_up(sub oid) RETURNS boolean LANGUAGE sql AS $$
 	WITH RECURSIVE waiting(pid) AS (
@@ -107,15 +24,14 @@ CREATE OR REPLACE FUNCTION healer_ddl.holds_up(sub oid) RETURNS boolean LANGUAGE
 	SELECT pg_backend_pid() IN (TABLE waiting)
 $$;
 
--- How long this session may wait for a subscription. Nobody waits for a link
--- that Healer relays, or holds for a new primary, because those plans wait for the other links. Nor
--- does a plan wait for a disabled subscription, which it may be going to apply itself, unless that is being healed:
--- such links are applied side by side.
+-- How long this session may wait for a subscription. Nobody waits for a link that is held for a new primary, because
+-- that waits for the other links. Nor does a plan wait for a disabled subscription, which it may be going to apply
+-- itself, unless that is being healed or relayed: such links are applied side by side.
 CREATE OR REPLACE FUNCTION healer_ddl.patience(sub oid) RETURNS interval LANGUAGE sql AS $$
 	SELECT CASE
 		WHEN EXISTS (SELECT FROM pg_replication_origin
 			WHERE starts_with(roname, format('healer:link:%s:%s:', current_database(), sub))
-				AND roname !~ ':(duplicate_key|schema_mismatch):[^:]*$')
+				AND roname ~ ':earlier_term:[^:]*$')
 		THEN interval '0'
 		WHEN healer_ddl.in_worker() THEN '30 s'
 		WHEN (SELECT subenabled FROM pg_subscription WHERE oid = sub)
@@ -194,44 +110,38 @@ BEGIN
 	END LOOP;
 END $$;
 
--- Carries out a record. A session that has waited in vain waits no more until that LSN has arrived, and leaves the
--- mark that the Go function term.ParseOvertaken reads.
+-- Carries out a record. A session that has waited in vain leaves the mark that the Go function term.ParseOvertaken
+-- reads, and waits no more until the LSN in that mark has arrived.
 CREATE OR REPLACE FUNCTION healer_ddl.keep_order(node text, lsn pg_lsn, recorded timestamptz) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
 	origin text := healer_ddl.origins() ->> node;
-	setting text := 'healer_ddl.overtaking_' || origin;
-	mark text := format('healer:overtaken:%s:%s:%s', current_database(), node, pg_backend_pid());
-	-- A table's code can make a setting in this session, but not the mark, which has the node's rows compared.
-	in_vain pg_lsn := CASE WHEN pg_replication_origin_oid(mark) > 0 THEN nullif(current_setting(setting, true), '') END;
+	sub oid := substr(origin, 4);
 	progress pg_lsn;
-	reached boolean;
+	prefix text;
+	mark text;
+	in_vain pg_lsn;
 BEGIN
 	IF pg_replication_origin_oid(origin) IS NULL THEN
 		-- it is this node, or one that has left
 		RETURN;
 	END IF;
 	progress := coalesce(pg_replication_origin_progress(origin, false), '0/0');
-	reached := progress >= lsn;
-	IF current_setting(setting, true) <> '' THEN
-		IF reached OR in_vain IS NULL OR progress >= in_vain
-			OR healer_ddl.worker_has_passed(substr(origin, 4)::oid, in_vain)
-		THEN
-			PERFORM set_config(setting, '', false);
-			in_vain := NULL;
-		END IF;
-	END IF;
-	IF NOT reached AND in_vain IS NULL THEN
-		reached := healer_ddl.await_peer(node, substr(origin, 4)::oid, lsn, recorded);
-		PERFORM set_config(setting, lsn::text, false) WHERE NOT reached;
-	END IF;
-	IF NOT reached THEN
-		IF pg_replication_origin_oid(mark) IS NULL THEN
+	IF progress < lsn THEN
+		prefix := format('healer:overtaken:%s:%s:%s.', current_database(), node, pg_backend_pid());
+		mark := (SELECT min(roname) FROM pg_replication_origin WHERE starts_with(roname, prefix));
+		in_vain := substr(mark, length(prefix) + 1);
+		IF progress < in_vain AND NOT healer_ddl.worker_has_passed(sub, in_vain) THEN
+			RETURN;
+		ELSIF NOT healer_ddl.await_peer(node, sub, lsn, recorded) THEN
 			RAISE WARNING 'healer: changes are applied ahead of earlier ones of %, which have not arrived', node;
-			PERFORM pg_replication_origin_create(mark);
+			PERFORM pg_replication_origin_drop(mark) WHERE pg_replication_origin_oid(mark) > 0;
+			PERFORM pg_replication_origin_create(prefix || lsn);
+			RETURN;
 		END IF;
-	ELSIF current_query() IS NOT NULL THEN
-		-- a worker has none
+	END IF;
+	-- a worker has no query
+	IF current_query() IS NOT NULL THEN
 		PERFORM healer_ddl.await_visible(origin, lsn);
 	END IF;
 END $$;

@@ -140,7 +140,8 @@ BEGIN
 		EXECUTE format('ALTER TABLE healer_ddl.journal OWNER TO %I', owner);
 	END IF;
 	IF NOT EXISTS (SELECT FROM healer_ddl.subscriptions()) THEN
-		-- a dump may have brought another server's OIDs
+		-- a dump may have brought another server's OIDs, transaction ids and LSNs
+		PERFORM setval(format('healer_ddl.%s', name), 0, false) FROM unnest('{covered,answered,removed}'::text[]) name;
 		DELETE FROM healer_ddl.keyless;
 		DELETE FROM healer_ddl.recent;
 	END IF;

@@ -23,10 +23,12 @@ RETURNS TABLE (name text, privilege text, grantee oid, optional boolean) LANGUAG
 		('{healer_ddl}'::text[], 'USAGE', '{0}'::oid[], false),
 		-- It is empty to every reader, and a subscriber's first copy reads it.
 		('{journal}', 'SELECT', '{0}', false),
-		('{lock_table, lock_elsewhere, restore_command, receiving, filling, staged_rows}', 'EXECUTE', '{0}', false),
+		('{lock_table, lock_elsewhere, restore_command, receiving, filling, staged_rows, lacks_record}',
+			'EXECUTE', '{0}', false),
 		('{state, configure, publish, subscribe, receive_tables, pin_triggers, tidy, uninstall,
 			exempt_workers, restart_workers, fit_workers, skip, end_readers, record_event_triggers, skip_oids,
 			login_state, fit_login_trigger, renew_permit, revoke_permit, end_shut_out, misordered, order_tables,
+			wants_record, record_order,
 			await_migrations, answer_migration, note_contention, send_passes, steer_gates, keep_gates, close_gate}',
 			'EXECUTE', agents, false),
 		('{role_secrets, lock_roles, follow_roles}', 'EXECUTE', agents, true),

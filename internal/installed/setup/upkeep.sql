@@ -38,7 +38,7 @@ SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 		'subscriptions', ARRAY(
 			SELECT subname FROM subscribed, pg_class c
 			WHERE c.oid = 'healer_ddl.journal'::regclass AND pg_has_role(subowner, c.relowner, 'SET')),
-		'untidy', healer_ddl.untidy(),
+		'untidy', healer_ddl.untidy(), 'unanswered', pg_sequence_last_value('healer_ddl.asked') = 1,
 		'failure', (SELECT last_value FROM healer_ddl.failure),
 		'read_only', ARRAY(SELECT healer_ddl.unexempt()),
 		'unfit', EXISTS (SELECT FROM healer_ddl.incomparable(NULL)) OR EXISTS (SELECT FROM healer_ddl.misowned()),
@@ -53,7 +53,6 @@ CREATE OR REPLACE FUNCTION healer_ddl.untidy() RETURNS boolean LANGUAGE sql STAB
 			SELECT * FROM healer_ddl.watched()
 			EXCEPT SELECT relid, attnum FROM healer_ddl.recent WHERE deed = 'added')
 		OR EXISTS (SELECT FROM healer_ddl.idle_rows())
-		OR EXISTS (SELECT FROM healer_ddl.deletions WHERE at < now() - interval '1 hour')
 		OR EXISTS (SELECT FROM healer_ddl.notes OFFSET 1000)
 $$;
 
@@ -68,8 +67,6 @@ DECLARE
 BEGIN
 	PERFORM healer_ddl.sweep_notes('-infinity');
 	DELETE FROM healer_ddl.recent WHERE at < now() - interval '1 hour';
-	DELETE FROM healer_ddl.deletions WHERE (relid, pid) IN (
-		SELECT relid, pid FROM healer_ddl.deletions WHERE at < now() - interval '1 hour' FOR UPDATE SKIP LOCKED);
 	FOR w IN SELECT * FROM healer_ddl.watched() EXCEPT SELECT relid, attnum FROM healer_ddl.recent WHERE deed = 'added'
 		UNION SELECT healer_ddl.idle_rows(), 0
 	LOOP
@@ -83,10 +80,11 @@ BEGIN
 	PERFORM healer_ddl.end_own(muted);
 END $$;
 
--- Removes everything, and gives the subscriptions back. A role stays while another database uses it.
+-- Removes everything, and gives the subscriptions back. A role stays while another database uses it. It takes the
+-- locks in the order of clients, and gives up before one of these could be taken for the cause of a deadlock.
 CREATE OR REPLACE FUNCTION healer_ddl.uninstall() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET client_min_messages = warning AS $$
+SET search_path = pg_catalog, pg_temp SET client_min_messages = warning SET lock_timeout = '200ms' AS $$
 DECLARE
 	name name;
 	r record;
@@ -95,6 +93,8 @@ BEGIN
 	FOR name IN SELECT evtname FROM pg_event_trigger WHERE starts_with(evtname, '_healer_ddl_') LOOP
 		EXECUTE format('DROP EVENT TRIGGER %I', name);
 	END LOOP;
+	PERFORM healer_ddl.drop_triggers(tgrelid, tgfoid) FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid
+	WHERE tgisinternal AND pronamespace = 'healer_ddl'::regnamespace;
 	PERFORM healer_ddl.set_run_as_owner(subname, false)
 	FROM pg_subscription
 	WHERE obj_description(oid, 'pg_subscription') = 'healer: run_as_owner';

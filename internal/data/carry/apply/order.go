@@ -24,8 +24,11 @@ func (c *Calls) keepOrder(ctx context.Context, after wal.After, last bool) error
 	if err == nil && c.peers[node] < lsn {
 		err = c.readPeer(ctx, node)
 	}
-	if err != nil || c.peers[node] >= lsn && !last {
+	switch reached := c.peers[node] >= lsn; {
+	case err != nil, reached && !last:
 		return err
+	case reached:
+		return c.queueRecord(ctx, after.Row())
 	}
 	if err := c.rowByRow(ctx); err != nil {
 		return err
@@ -49,11 +52,9 @@ func (c *Calls) queueRecord(ctx context.Context, row wal.Tuple) error {
 	return nil
 }
 
-// peerSQL selects the progress of those of the origins $1 for which the session still waits. It leaves out their last
-// commit, which may not be visible yet.
+// peerSQL selects the progress of the origins $1. It leaves out their last commit, which may not be visible yet.
 const peerSQL = `SELECT coalesce(pg_catalog.pg_replication_origin_progress(roname, false) - 1, '0/0')
-	FROM pg_catalog.pg_replication_origin WHERE roname = ANY ($1::text[])
-		AND coalesce(pg_catalog.current_setting('healer_ddl.overtaking_' || roname, true), '') = ''`
+	FROM pg_catalog.pg_replication_origin WHERE roname = ANY ($1::text[])`
 
 // readPeer first applies the complete transactions, for which the node's apply worker may be waiting in turn.
 func (c *Calls) readPeer(ctx context.Context, node string) error {

@@ -14,6 +14,7 @@ import (
 
 	"healer/internal/data/migration/journal"
 	"healer/internal/data/migration/journal/journaltest"
+	"healer/internal/data/migration/recorder"
 	"healer/internal/data/migration/tablelock"
 	"healer/internal/installed"
 	"healer/internal/lab/localpg"
@@ -64,12 +65,16 @@ func newLab(t *testing.T) lab {
 	l.Must(err)
 	ctx, cancel := context.WithCancel(l.Context())
 	var running sync.WaitGroup
+	log := slog.New(slog.NewTextHandler(t.Output(), nil))
+	recorders := recorder.New("n1", l.mesh.Servers, log)
+	running.Go(func() { recorders.Run(ctx) })
 	service := tablelock.Service{
-		Self: "n1", Servers: l.mesh.Servers, Log: slog.New(slog.NewTextHandler(t.Output(), nil)),
+		Self: "n1", Servers: l.mesh.Servers, Log: log,
 		Observation: func() topology.Observation { return topology.Observation{Nodes: l.mesh.Nodes} },
 		Serves:      func(string) bool { return true },
 		Mixed:       l.mixed.Load,
 		Maintenance: func() []string { return nil },
+		Woken:       recorders.Wake,
 	}
 	running.Go(func() { service.Run(ctx) })
 	l.stop = func() {

@@ -39,6 +39,8 @@ type Service struct {
 	Maintenance func() []string
 	// Mixed reports whether some agent is of an earlier release, whose replay could not pass the gates.
 	Mixed func() bool
+	// Woken is told of each new session on a node with Healer's SQL, because clients wake agents for other requests too.
+	Woken func(node string)
 	Log   *slog.Logger
 
 	returns *returns
@@ -96,6 +98,7 @@ func (l *listener) listen(ctx context.Context) error {
 	var xids []string
 	err = s.ask(ctx, &installed, listenSQL)
 	if installed {
+		l.Woken(l.origin)
 		err = s.ask(ctx, &xids, "SELECT healer_ddl.await_migrations()")
 	}
 	for _, xid := range xids {
