@@ -1,10 +1,12 @@
 package reconcile
 
 import (
+	"errors"
 	"slices"
 
 	"healer/config"
 	"healer/internal/agent/schedule"
+	"healer/internal/primary"
 	"healer/planner"
 	"healer/topology"
 )
@@ -33,9 +35,31 @@ func (s *Scheduler) postponeReadmission(w planner.World, d planner.Decision) {
 // plans for nodes still run, because the schema change may be waiting for them.
 func postponeComparisonPlans(d planner.Decision) {
 	for i, c := range d.Cases {
-		d.Cases[i].Run = c.Run && slices.ContainsFunc(c.Plan.Steps,
-			func(s planner.Step) bool { return s.Kind != planner.StepCompare })
+		d.Cases[i].Run = c.Run && !onlyCompares(c.Plan)
 	}
+}
+
+func onlyCompares(p planner.Plan) bool {
+	return !slices.ContainsFunc(p.Steps, func(s planner.Step) bool { return s.Kind != planner.StepCompare })
+}
+
+var errGapFirst = errors.New("the comparison is put off, because a node lacks further transactions of a lost node")
+
+// newGap returns errGapFirst if a gap has opened or grown since a comparison was planned, as when an agent applies its
+// store. Apply workers may wait for that gap, the comparison for them, and the recovery for the comparison.
+func newGap(planned topology.Observation, now planner.World) error {
+	then := now
+	then.Observation = planned
+	for _, origin := range now.Observation.Names() {
+		for _, n := range now.Observation.Nodes {
+			_, fenced := n.FenceOf(origin)
+			lacks := primary.Missing(now, n.Name, origin)
+			if fenced && lacks != "" && lacks != primary.Missing(then, n.Name, origin) {
+				return errGapFirst
+			}
+		}
+	}
+	return nil
 }
 
 // postponeNewLinkPlans keeps link plans from starting in this pass of the reconcile loop. A plan that has already taken

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"errors"
 	"testing"
 
 	"healer/planner"
@@ -32,5 +33,31 @@ func TestWhatYieldsToADeployment(t *testing.T) {
 	}
 	if d.Links[0].Run || !d.Links[1].Run {
 		t.Errorf("a link is taken over: %t, one that was is healed: %t", d.Links[0].Run, d.Links[1].Run)
+	}
+}
+
+func TestComparisonMakesWayForANewGap(t *testing.T) {
+	t.Parallel()
+	observed := func(n2, n3 topology.LSN, fences ...topology.Fence) topology.Observation {
+		survivor := func(name string, progress topology.LSN) topology.NodeState {
+			subs := []topology.Subscription{{Provider: "n1", Progress: progress}}
+			return topology.NodeState{Name: name, Reachable: true, Subscriptions: subs, Fences: fences}
+		}
+		return topology.Observation{Nodes: []topology.NodeState{{Name: "n1"}, survivor("n2", n2), survivor("n3", n3)}}
+	}
+	fence := topology.Fence{Origin: "n1"}
+	for name, c := range map[string]struct {
+		planned, now topology.Observation
+		want         error
+	}{
+		"a store is applied":    {observed(5, 5, fence), observed(7, 5, fence), errGapFirst},
+		"the gap has grown":     {observed(6, 5, fence), observed(7, 5, fence), errGapFirst},
+		"the planner has known": {observed(7, 5, fence), observed(7, 5, fence), nil},
+		"the gap has closed":    {observed(7, 5, fence), observed(7, 7, fence), nil},
+		"a live link lags":      {observed(5, 5), observed(7, 5), nil},
+	} {
+		if got := newGap(c.planned, planner.World{Observation: c.now}); !errors.Is(got, c.want) {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
 	}
 }

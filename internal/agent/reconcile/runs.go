@@ -44,6 +44,11 @@ func (s *Scheduler) runForNode(ctx context.Context, obs topology.Observation, c 
 		ctx, end = executor.UntilLost(ctx, observe.ActivePause, func() error { return watch.check(s.Snapshot()) })
 		defer end()
 	}
+	if onlyCompares(c.Plan) {
+		var end func()
+		ctx, end = executor.UntilLost(ctx, observe.ActivePause, func() error { return newGap(obs, s.Snapshot()) })
+		defer end()
+	}
 	s.uncompared.keep(c.Plan, s.execute(ctx, job))
 }
 
