@@ -253,6 +253,16 @@ func TestClientsDoWithoutARecorder(t *testing.T) {
 	l.attend()
 	l.becomes("n2", unanswered, "false")
 
+	t.Log("only a recorder is cancelled, whatever the sequence says")
+	other := l.session("n1", "postgres").PgConn()
+	l.Must(other.Exec(t.Context(), "SELECT pg_advisory_lock(1)").Close())
+	waiter := l.session("n1", "postgres").PgConn()
+	waiting := waiter.Exec(t.Context(), "SELECT pg_advisory_lock(1)")
+	l.becomes("n1", "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'advisory'", "1")
+	l.Exec("n1", fmt.Sprintf(`SELECT setval('healer_ddl.recorder_due', healer_ddl.clock() + 500),
+		setval('healer_ddl.recorder_asleep', %d), healer_ddl.ask_for_record()`, waiter.PID()))
+	l.Must(other.Close(t.Context()), waiting.Close())
+
 	t.Log("a request that no agent has heard of makes nobody give up")
 	l.Exec("n3", "SELECT setval('healer_ddl.asked', healer_ddl.clock() - 60000), setval('healer_ddl.recorder_due', 0)")
 	l.run("n3", "app", "UPDATE account SET balance = 9 WHERE id = 2")
@@ -321,8 +331,8 @@ func TestOrderDisturbsNoClient(t *testing.T) {
 	l.migrate("SET lock_timeout = '5s'; SET my.done = 1", "UPDATE article SET id = 1, views = 1")
 	l.Must(author.Exec(l.Context(), "COMMIT").Close())
 
-	t.Log("many rows need one record for each peer, and a node's own rows none")
-	if n := l.records("UPDATE account SET balance = 1"); n < 1 || n > 2 {
+	t.Log("many rows need few records, and a node's own rows none")
+	if n := l.records("UPDATE account SET balance = 1"); n < 1 || n > 10 { // a recorder that begins again repeats them
 		t.Errorf("got %d records for another node's rows", n)
 	}
 	l.migrate("INSERT INTO first VALUES (1)")

@@ -13,7 +13,7 @@ func TestVersionRisesWithTheCode(t *testing.T) {
 	t.Parallel()
 	digests := map[int]string{
 		3: "2c76b9a63623",
-		4: "85054cdfcc79",
+		4: "b4bf884faf4d",
 	}
 	digest := fmt.Sprintf("%.6x", sha256.Sum256([]byte(bare(template()))))
 	if digests[Version] != digest {

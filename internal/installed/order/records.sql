@@ -56,7 +56,9 @@ BEGIN
 	IF due - now BETWEEN 0 AND 10100 THEN
 		sleeper := pg_sequence_last_value('healer_ddl.recorder_asleep');
 		IF sleeper > 0 THEN
-			PERFORM setval('healer_ddl.recorder_asleep', 0), pg_cancel_backend(sleeper);
+			PERFORM setval('healer_ddl.recorder_asleep', 0), pg_stat_clear_snapshot();
+			-- pg_write_all_data can set the sequence
+			PERFORM pg_cancel_backend(pid) FROM healer_ddl.agent_sessions('healer: recording') WHERE pid = sleeper;
 		END IF;
 	ELSE
 		IF since > 1 AND due < since + 1000 THEN
