@@ -32,6 +32,9 @@ type WritersLoad struct {
 
 // Table has the medians.
 func (w Writers) Table() string {
+	if len(w.Bare) == 0 || len(w.Agents) == 0 {
+		return "no runs"
+	}
 	var loads strings.Builder
 	for i, load := range w.Bare[0].Loads {
 		rate := func(r WritersRun) float64 { return r.Loads[i].Rate }

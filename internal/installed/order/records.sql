@@ -39,8 +39,8 @@ CREATE OR REPLACE FUNCTION healer_ddl.clock() RETURNS bigint LANGUAGE sql AS $$
 $$;
 
 -- Asks for a record, and reports whether it is worth waiting for. NOTIFY would wait for the commit, so a recorder's
--- sleep is cancelled. If there is none, the agents are woken to start one. PostgreSQL would warn the client if a process
--- has just ended.
+-- sleep is cancelled. If there is none, the agents are woken to start one. PostgreSQL would warn the client if a
+-- process has just ended.
 CREATE OR REPLACE FUNCTION healer_ddl.ask_for_record() RETURNS boolean LANGUAGE plpgsql
 SET client_min_messages = error AS $$
 DECLARE

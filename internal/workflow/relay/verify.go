@@ -30,7 +30,7 @@ const (
 	relayWait = 10 * time.Second
 	// relayReadings is how often a round reads a row that differs: enough to confirm that, repair it, and look again.
 	relayReadings = 5
-	// carryEvery is how often a round relays more while it waits for the subscriptions.
+	// carryEvery is how often a round that waits for the subscriptions sees whether they need more.
 	carryEvery = 100 * time.Millisecond
 )
 
@@ -40,9 +40,6 @@ type others struct{ l *relayed }
 
 // Settle implements gap.Others by waiting for the other links to catch up. A failure matters only before the gap is applied,
 // when a conflict over a unique value depends on the wait. Afterwards only the comparison does, and that can be postponed.
-//
-// An apply worker of a target may be waiting for transactions that are yet to be relayed. What it has applied until then is
-// in the source's WAL, and what follows is later than the replay, so Settle can do without its link.
 func (m others) Settle(ctx context.Context) (topology.LSN, error) {
 	l := m.l
 	at, _ := l.laggard.Progress()
@@ -50,13 +47,7 @@ func (m others) Settle(ctx context.Context) (topology.LSN, error) {
 	if applied && !l.awaits {
 		return 0, nil
 	}
-	var err error
-	if !applied {
-		err = l.round.await(ctx, l.round.relays)
-	}
-	if applied || err != nil && l.round.awaitsRelay(ctx) {
-		err = l.round.await(ctx, l.round.reachesTarget)
-	}
+	err := l.round.awaitOthers(ctx)
 	if l.awaits {
 		l.caughtUp = applied && err == nil
 	}
@@ -71,6 +62,25 @@ func (others) Free(context.Context, *keyset.Touched) {}
 
 // Concede implements gap.Others.
 func (others) Concede(context.Context, unblock.Concession) (bool, error) { return false, nil }
+
+// awaitOthers waits for the links that are not relayed, while a replay stands still. An apply worker of a target may come
+// to wait for transactions that are yet to be relayed. What it has applied until then is in the source's WAL, and what
+// follows is later than the replay, so its link is then left out.
+func (r *Round) awaitOthers(ctx context.Context) error {
+	held := errors.New("an apply worker waits for the relay")
+	watched, end := executor.UntilLost(ctx, carryEvery, func() error {
+		if r.awaitsRelay(ctx) {
+			return held
+		}
+		return nil
+	})
+	err := r.await(watched, r.relays)
+	end()
+	if err != nil && errors.Is(context.Cause(watched), held) {
+		return r.await(ctx, r.reachesTarget)
+	}
+	return err
+}
 
 func (r *Round) relays(p engine.Pair) bool { return r.link(p.From, p.To) != nil }
 
