@@ -56,3 +56,26 @@ func TestStatementKeepsItsAuthorsBriefRights(t *testing.T) {
 		SET LOCAL SESSION AUTHORIZATION healer_apply_tenant;
 		DO 'BEGIN ASSERT NOT healer_ddl.applies_for_healer(); END'`)
 }
+
+func TestMendedInstallationKeepsItsGrantForRoles(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	const granted = `SELECT concat(proacl::text ~ 'healer=X', relacl::text ~ 'healer=a', healer_ddl.reserved_roles())
+		FROM pg_proc, pg_class WHERE proname = 'follow_roles' AND relname = 'role_changes'`
+	mend := func(damage string) {
+		l.Exec("n1", unrecorded+damage)
+		l.Exec("n1", installed.OwnScript())
+	}
+	l.Exec("n1", `SELECT healer_ddl.configure(healer_ddl.settings() || '{"local_roles": ["mine"]}', last_value::int)
+		FROM healer_ddl.place`)
+	mend("DROP FUNCTION healer_ddl.follow_roles, healer_ddl.reserved_roles; DROP TABLE healer_ddl.role_changes")
+	l.expect("n1", granted, "tt{mine}")
+
+	t.Log("what a superuser has revoked stays revoked")
+	mend("REVOKE ALL ON FUNCTION healer_ddl.follow_roles FROM healer; DROP FUNCTION healer_ddl.tidy")
+	l.expect("n1", granted, "ft{mine}")
+	mend(`REVOKE ALL ON FUNCTION healer_ddl.role_secrets, healer_ddl.lock_roles FROM healer;
+		REVOKE ALL ON healer_ddl.role_changes FROM healer; DROP FUNCTION healer_ddl.follow_roles`)
+	l.expect("n1", granted, "ff{mine}")
+}

@@ -11,6 +11,7 @@ DECLARE
 	manifest pg_catalog.jsonb;
 	digests pg_catalog.jsonb;
 	intact pg_catalog.jsonb;
+	damaged pg_catalog.jsonb;
 	name pg_catalog.text;
 BEGIN
 SET LOCAL search_path = pg_catalog, pg_temp;
@@ -47,6 +48,7 @@ END IF;
 manifest := coalesce(({{.Manifest}}), '{}');
 EXECUTE digests_sql INTO digests;
 SELECT coalesce(jsonb_object_agg(key, value), '{}') INTO intact FROM jsonb_each(digests) WHERE manifest -> key = value;
+damaged := manifest - ARRAY(SELECT jsonb_object_keys(intact));
 
 IF intact = '{}' OR digests <> manifest THEN
 -- The event triggers must not fire for the installation itself. No other transaction sees them disabled.
@@ -63,7 +65,7 @@ IF intact = '{}' THEN
 END IF;
 
 {{.Functions}}
-PERFORM healer_ddl.take_tables(manifest - ARRAY(SELECT jsonb_object_keys(intact)), installed < {{.Version}});
+PERFORM healer_ddl.take_tables(damaged, installed < {{.Version}});
 
 {{.Storage}}
 PERFORM healer_ddl.fit_event_triggers(intact);
@@ -72,7 +74,7 @@ PERFORM healer_ddl.drop_leftovers(intact);
 PERFORM healer_ddl.protect_journal();
 END IF;
 
-PERFORM healer_ddl.fit_privileges(coalesce(agent, current_user));
+PERFORM healer_ddl.fit_privileges(coalesce(agent, current_user), damaged);
 FOR name IN
 	SELECT evtname FROM pg_event_trigger
 	WHERE starts_with(evtname, '_healer_ddl_') AND evtevent <> 'login' AND evtenabled <> 'A'

@@ -10,6 +10,8 @@ ELSIF pg_get_functiondef('healer_ddl.followed'::regproc) !~ 'healer_ddl\.home' T
 END IF;
 
 -- The superuser's grant replaces this function. It has roles.local where Healer's role cannot shorten the list.
+-- If somebody has dropped it, the agents' list stands in until then.
 IF to_regprocedure('healer_ddl.reserved_roles()') IS NULL THEN
-	CREATE FUNCTION healer_ddl.reserved_roles() RETURNS name[] LANGUAGE sql STABLE RETURN '{}'::name[];
+	EXECUTE format('CREATE FUNCTION healer_ddl.reserved_roles() RETURNS name[] LANGUAGE sql STABLE RETURN %L::name[]',
+		ARRAY(SELECT jsonb_array_elements_text(nullif(healer_ddl.settings() -> 'local_roles', 'null'))));
 END IF;

@@ -50,8 +50,9 @@ RETURNS TABLE (kind text, name name, identity text, owner oid, acl aclitem[]) LA
 	FROM pg_class WHERE relnamespace = 'healer_ddl'::regnamespace AND relkind IN ('r', 'S')
 $$;
 
--- An earlier role of Healer's keeps its privileges, so that agents can change over one at a time.
-CREATE OR REPLACE FUNCTION healer_ddl.fit_privileges(agent name) RETURNS void LANGUAGE plpgsql AS $$
+-- An earlier role of Healer's keeps its privileges, so that agents can change over one at a time. A damaged object has
+-- lost its optional privileges if it was made anew, so a role that has the others gets these back.
+CREATE OR REPLACE FUNCTION healer_ddl.fit_privileges(agent name, damaged jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
 	agents oid[] := quote_ident(agent)::regrole::oid || ARRAY(
 		SELECT grantee FROM pg_proc, aclexplode(proacl) WHERE oid = 'healer_ddl.state'::regproc
@@ -67,18 +68,20 @@ BEGIN
 	FOR command IN
 		WITH objects AS MATERIALIZED (SELECT * FROM healer_ddl.installed_objects()),
 		wanted AS (
-			SELECT DISTINCT kind, identity, privilege, grantee, optional
+			SELECT DISTINCT kind, identity, privilege, grantee, optional,
+				damaged ?| ARRAY['function ' || name, 'relation ' || name] AS mended
 			FROM objects JOIN healer_ddl.wanted_privileges(agents) USING (name)
 			WHERE grantee <> owner AND (kind = 'ROUTINE') = (privilege = 'EXECUTE')),
 		present AS (
 			SELECT kind, identity, privilege_type AS privilege, grantee, grantor
 			FROM objects, aclexplode(nullif(acl, '{}'))
-			WHERE grantee <> owner AND NOT (name = 'journal' AND grantee = ANY (agents)))
+			WHERE grantee <> owner AND NOT (name = 'journal' AND grantee = ANY (agents))),
+		trusted AS (SELECT grantee FROM wanted JOIN present USING (kind, identity, privilege, grantee) WHERE optional)
 		SELECT format(
 			CASE WHEN grantor IS NULL THEN 'GRANT %s ON %s %s TO %s' ELSE 'REVOKE %s ON %s %s FROM %s CASCADE' END,
 			privilege, kind, string_agg(identity, ', '), coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
 		FROM wanted FULL JOIN present USING (kind, identity, privilege, grantee)
-		WHERE optional IS NULL OR grantor IS NULL AND NOT optional
+		WHERE optional IS NULL OR grantor IS NULL AND (NOT optional OR mended AND grantee IN (TABLE trusted))
 		GROUP BY kind, privilege, grantee, grantor
 	LOOP
 		EXECUTE command;
