@@ -17,13 +17,14 @@ func rowOrder(f Facts, n topology.NodeState) []Finding {
 	}
 	server, wanted := f.Servers[n.Name], f.Config.Schema
 	found := Finding{Node: n.Name, Code: journal.CodeUnordered, Severity: Warning}
+	unanswered := server.Unanswered(n.Name)
 	var why string
 	switch s := server.Journal; {
 	case wanted.Unordered:
 		found.Severity = Info
 		why, found.Remedy = "schema.row_order is false", "remove that key, and reload the agents"
-	case server.Unanswered(n.Name) != nil:
-		return server.Unanswered(n.Name)
+	case unanswered != nil:
+		return unanswered
 	case s == nil, len(f.Agents) == 0 && (s.CanOrder || s.Superuser):
 		return nil // noTriggersKey says it, or nothing is wrong before the agents' first start
 	case !s.CanOrder:

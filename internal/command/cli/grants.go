@@ -11,6 +11,7 @@ import (
 	"healer/config"
 	"healer/internal/data/roles"
 	"healer/internal/installed"
+	"healer/internal/sql/db"
 	"healer/internal/sql/schema"
 	"healer/postgres/conninfo"
 	"healer/postgres/grants"
@@ -63,7 +64,11 @@ With --role it needs no configuration file. docs/privileges.md explains each gra
 		statements := grants.Statements(*role)
 		statements = slices.Insert(statements, len(statements)-1, chosenGrants(c, *role, *readable)...)
 		var script strings.Builder
-		for _, s := range statements {
+		for i := range statements {
+			s := &statements[i]
+			if !strings.HasPrefix(s.SQL, "SET ") && !strings.HasPrefix(s.SQL, "RESET ") {
+				s.SQL = db.InTurn(s.SQL)
+			}
 			script.WriteString("\n-- " + s.Why + ".\n" + s.SQL + ";\n")
 		}
 		switch {

@@ -219,7 +219,7 @@ func run(ctx context.Context, s *postgres.Server, calls []call) error {
 func install(n topology.NodeState, s State) ([]call, error) {
 	switch {
 	case s.Replaceable() && (s.Version < installed.Version || len(s.Damage) > 0):
-		return []call{{sql: installed.OwnScript()}}, nil
+		return []call{{sql: db.InTurn(installed.OwnScript())}}, nil
 	case s.Installed():
 		return nil, nil
 	}
