@@ -19,7 +19,7 @@ type linkCure struct {
 	plan func(Plan, Trigger, topology.Observation, Policy) (Plan, *Refusal)
 	// together is set if one plan heals all links with this cause. Otherwise each has its own.
 	together bool
-	// onRequest is set if a stopped link is not enough for a trigger, because the cure is safe only if the provider is the one writer.
+	// onRequest is set if a stopped link is not enough for a trigger, because package ladder decides when the cure is due.
 	onRequest bool
 }
 

@@ -36,13 +36,15 @@ func (f *followers) with(do func(*ladder.Ladder)) {
 
 // climb starts what the ladder decides, except its plan for links, which it returns to be run like any other.
 func (s *Scheduler) climb(ctx context.Context, w planner.World, acts bool) []planner.Case {
-	if s.Config.Writers != config.WritersPrimary {
-		return nil
-	}
 	in := ladder.Input{
 		World: w, Primary: s.RunEnv.Primary(), Acts: acts && ctx.Err() == nil,
 		Migrates:       s.Config.Schema.Triggers && s.Config.Schema.Heal == config.HealSchema,
 		SchemaChanging: s.Table.SchemaChanging(),
+	}
+	if s.Config.Writers != config.WritersPrimary {
+		var cases []planner.Case
+		s.followers.with(func(l *ladder.Ladder) { cases = l.AmongWriters(in) })
+		return cases
 	}
 	var d ladder.Decision
 	s.followers.with(func(l *ladder.Ladder) { d = l.Step(in) })

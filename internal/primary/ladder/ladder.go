@@ -85,6 +85,8 @@ type Ladder struct {
 	// uncopied has the nodes that have refused the primary's schema, or the rows of its new tables, since a plan for schema changes
 	// last worked. Their links may work.
 	uncopied map[string]refusals
+	// failedPlans has, by provider, the ID of the last plan that could not apply its transactions.
+	failedPlans map[string]string
 }
 
 // refusals is when a node first and last refused a copy.
@@ -167,6 +169,12 @@ func (l *Ladder) Applied(plan planner.Plan, failure *topology.Fault) {
 	}
 	for _, f := range plan.Links {
 		l.follower(f.Subscriber).failed = l.failure != nil
+	}
+	if l.failedPlans == nil {
+		l.failedPlans = map[string]string{}
+	}
+	if failure != nil {
+		l.failedPlans[plan.Links[0].Provider] = plan.ID
 	}
 }
 

@@ -321,3 +321,26 @@ func TestARebuildThatHasHelpedDoesNotCount(t *testing.T) {
 		l.Rebuilt("n2", ladder.Outcome{Emptied: true, Copied: true}, in.World.Now)
 	}
 }
+
+func TestWritersGetOneTryOfTheSecondRemedy(t *testing.T) {
+	t.Parallel()
+	var l ladder.Ladder
+	in := stuck()
+	in.Primary = ""
+	if cases := l.AmongWriters(in); len(cases) > 0 {
+		t.Fatalf("the workers have not had their turn: %+v", cases)
+	}
+	in.World.Now = in.World.Now.Add(ladder.WorkersTurn)
+	cases := l.AmongWriters(in)
+	if len(cases) != 1 || !cases[0].Run || len(cases[0].Plan.Links) != 2 {
+		t.Fatalf("got %+v, want one plan for both links", cases)
+	}
+	l.Applied(cases[0].Plan, fault("23514"))
+	if cases := l.AmongWriters(in); len(cases) > 0 {
+		t.Errorf("the plan has failed, and is repeated: %+v", cases)
+	}
+	in.World.Observation.Nodes[1].Subscriptions[0].Progress++
+	if len(l.AmongWriters(in)) != 1 {
+		t.Error("a later transaction gets no plan")
+	}
+}
