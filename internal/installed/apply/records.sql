@@ -171,6 +171,9 @@ BEGIN
 		WHERE pg_has_role(r ->> 'role', c.relowner, 'USAGE')
 			OR c.oid IN (
 				SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e');
+		PERFORM healer_ddl.note('made', (healer_ddl.noted('made')::oid[] || array_agg(rel::oid))::text)
+		FROM jsonb_array_elements_text(r -> 'new') name, to_regclass(name) rel
+		WHERE healer_ddl.all_write() AND healer_ddl.is_new(rel) HAVING count(*) > 0;
 		PERFORM healer_ddl.order_migrated(
 			to_regclass(r ->> 'table') || ARRAY(SELECT to_regclass(jsonb_array_elements_text(r -> 'new'))));
 	ELSIF r ->> 'kind' = 'values' THEN
@@ -279,6 +282,9 @@ BEGIN
 		RETURN NULL;
 	ELSIF NEW.record ? 'passes' THEN
 		PERFORM healer_ddl.take_pass();
+		RETURN NULL;
+	ELSIF NEW.record ? 'attempt' THEN
+		INSERT INTO healer_ddl.recent VALUES (0, NULL, 'applied', NEW.record -> 'attempt');
 		RETURN NULL;
 	ELSIF NEW.record ? 'after' THEN
 		PERFORM healer_ddl.keep_order(NEW.record #>> '{after,node}', (NEW.record #>> '{after,lsn}')::pg_lsn,

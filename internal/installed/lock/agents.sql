@@ -1,18 +1,25 @@
 -- What the Go package tablelock calls to serve a migration's requests.
 
--- The transactions that have made requests. Each holds or awaits a real lock of a replicated table.
-CREATE OR REPLACE FUNCTION healer_ddl.requesters() RETURNS TABLE (id xid, owner text, pid integer)
+-- The transactions that have made requests. Each holds or awaits a real lock: of a replicated table, and then
+-- for_tables is set, or that of take_turn().
+CREATE OR REPLACE FUNCTION healer_ddl.requesters() RETURNS TABLE (id xid, owner text, pid integer, for_tables boolean)
 LANGUAGE plpgsql AS $$
 BEGIN
 	RETURN QUERY WITH l AS MATERIALIZED (SELECT * FROM pg_locks
-		WHERE locktype IN ('advisory', 'transactionid') AND granted OR mode = 'ShareUpdateExclusiveLock')
-	SELECT x.transactionid, x.virtualtransaction, x.pid FROM l x
-	WHERE EXISTS (SELECT FROM l flag JOIN l held USING (virtualtransaction, database)
-		WHERE virtualtransaction = x.virtualtransaction AND healer_ddl.is_flag(flag.objid, 'requester')
-			AND flag.classid::text = x.transactionid::text
-			AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-			AND CASE WHEN held.relation IS NOT NULL THEN healer_ddl.is_replicated(held.relation) END);
+		WHERE locktype IN ('advisory', 'transactionid') AND granted OR healer_ddl.backs_request(relation, mode))
+	SELECT x.transactionid, x.virtualtransaction, x.pid, bool_or(held.mode <> 'RowShareLock')
+	FROM l x JOIN l flag USING (virtualtransaction)
+	JOIN l held ON (held.virtualtransaction, held.database) = (x.virtualtransaction, flag.database)
+	WHERE healer_ddl.is_flag(flag.objid, 'requester') AND flag.classid::text = x.transactionid::text
+		AND flag.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+		AND CASE WHEN held.relation IS NOT NULL
+			THEN held.mode = 'RowShareLock' OR healer_ddl.is_replicated(held.relation) END
+	GROUP BY x.transactionid, x.virtualtransaction, x.pid;
 END $$;
+
+CREATE OR REPLACE FUNCTION healer_ddl.backs_request(rel oid, mode text) RETURNS boolean LANGUAGE sql STABLE AS $$
+	SELECT mode = CASE rel WHEN 'healer_ddl.recent'::regclass THEN 'RowShareLock' ELSE 'ShareUpdateExclusiveLock' END
+$$;
 
 -- Lists them for the session that wake_agents() terminates, and keeps that out of the server's log.
 CREATE OR REPLACE FUNCTION healer_ddl.await_migrations() RETURNS jsonb LANGUAGE sql SECURITY DEFINER
@@ -46,16 +53,18 @@ BEGIN
 		RETURN NULL;
 	END IF;
 	PERFORM set_config('application_name', left(format('healer: lock %s %s', migration, answer), 63), false);
-	WITH l AS MATERIALIZED (SELECT classid, objid, objid::bigint AS key, relation, mode FROM pg_locks
+	WITH l AS MATERIALIZED (SELECT classid, objid, objid::bigint AS key, relation, mode, pid FROM pg_locks
 		WHERE granted AND virtualtransaction = (SELECT owner FROM healer_ddl.requesters() WHERE id = migration))
 	SELECT jsonb_build_object('name', healer_ddl.migration_name(migration),
 		'attempt', (SELECT min(classid::bigint) FROM l WHERE healer_ddl.is_flag(objid, 'attempt')),
+		'build', (SELECT jsonb_build_object('pid', a.pid, 'began', query_start)
+			FROM l, pg_stat_get_activity(l.pid) a WHERE healer_ddl.is_flag(objid, 'builds') LIMIT 1),
 		'tables', jsonb_agg(
-			jsonb_build_object(
-				'id', classid::bigint, 'request', key & ~3, 'readable', key & 1 > 0, 'optional', key & 2 > 0)
+			jsonb_build_object('id', classid::bigint, 'request', key & ~3, 'readable', key & 1 > 0,
+				'optional', key & 2 > 0, 'turn', classid = 'healer_ddl.recent'::regclass)
 			ORDER BY key))
 	INTO asked FROM l WHERE key & ~3 IN (SELECT key FROM l WHERE classid = 0)
-		AND classid IN (SELECT relation FROM l WHERE mode = 'ShareUpdateExclusiveLock');
+		AND classid IN (SELECT relation FROM l WHERE healer_ddl.backs_request(relation, mode));
 	-- The status is read last, or a commit could pass for the withdrawal of all requests.
 	RETURN asked || jsonb_build_object('status', pg_xact_status(wide));
 END $$;

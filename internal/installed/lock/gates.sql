@@ -134,7 +134,7 @@ DECLARE
 	w record;
 BEGIN
 	IF outranks THEN
-		rivals := ARRAY(SELECT pid FROM healer_ddl.requesters());
+		rivals := ARRAY(SELECT pid FROM healer_ddl.requesters() WHERE for_tables);
 	END IF;
 	FOR w IN WITH a AS MATERIALIZED (SELECT * FROM healer_ddl.appliers())
 		SELECT pid, gate, blocks, link, pass, mode, pass IS NOT NULL AND mode !~ '^(Access)?Exclusive' AS can_pass
@@ -236,10 +236,11 @@ BEGIN
 	END LOOP;
 END $$;
 
--- Whether the lock rules out late rows for the statement that this node has just run. had is as for mark_late().
+-- Whether the lock rules out late rows for the statement that this node has just run. A table that this
+-- transaction has made has none either. had is as for mark_late().
 CREATE OR REPLACE FUNCTION healer_ddl.was_closed(r jsonb, had oid[]) RETURNS boolean LANGUAGE sql AS $$
 	SELECT coalesce(
-			healer_ddl.noted('closed')::oid[] @> array_remove(
+			healer_ddl.noted('closed')::oid[] || healer_ddl.noted('made')::oid[] @> array_remove(
 				ARRAY(
 					SELECT healer_ddl.tree(to_regclass(r ->> 'table'))
 					UNION SELECT id FROM unnest(had) id WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = id)),

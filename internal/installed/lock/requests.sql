@@ -2,7 +2,8 @@
 -- request is a set of advisory locks, and the answer is the application_name of the agent's session:
 --   the flag "requester" has the id of a transaction with requests, and "attempt" names its attempt;
 --   (table, request) asks for a table. It counts only beside a real lock, which not every role can take. 1 is added to
---   the request's number if readers may go on, and 2 if it is a precaution.
+--   the request's number if readers may go on, and 2 if it is a precaution;
+--   the flag "builds" asks to keep the tables locked beyond the commit, until the statement has ended.
 
 CREATE OR REPLACE FUNCTION healer_ddl.takes_locks(role text) RETURNS boolean LANGUAGE sql STABLE AS $$
 	SELECT healer_ddl.all_write() AND healer_ddl.active() AND NOT healer_ddl.withheld()
@@ -45,6 +46,8 @@ CREATE OR REPLACE FUNCTION healer_ddl.explain_answer(words text[]) RETURNS text 
 		WHEN 'back' THEN 'Node %s is rejoining.'
 		WHEN 'heal' THEN 'A link to %s is being healed.'
 		WHEN 'rival' THEN 'A migration on %s has the lock.'
+		WHEN 'twin' THEN 'It is still running on %s.'
+		WHEN 'yield' THEN 'Changes of another node wait for this transaction, which has already used their table.'
 		WHEN 'lost' THEN 'It has ended on %s.'
 		WHEN 'old' THEN 'Node %s has the triggers of an earlier release, or they are switched off; see healer doctor.'
 		WHEN 'mixed' THEN 'An agent is of an earlier release.'
@@ -75,15 +78,16 @@ BEGIN
 	END IF;
 END $$;
 
--- Whether this session blocks rows that it waits for, or a migration that goes first.
-CREATE OR REPLACE FUNCTION healer_ddl.in_the_way() RETURNS boolean LANGUAGE sql AS $$
+-- Whether this session blocks rows that it waits for, or a migration that goes first, as all do while it is modest.
+CREATE OR REPLACE FUNCTION healer_ddl.in_the_way(modest boolean) RETURNS boolean LANGUAGE sql AS $$
 	SELECT pg_stat_clear_snapshot();
 	SELECT pg_backend_pid() IN (SELECT pid FROM healer_ddl.blockers(ARRAY(SELECT pid FROM healer_ddl.appliers()
-		UNION SELECT pid FROM healer_ddl.gates() WHERE healer_ddl.outranks_this_node(migration))))
+		UNION SELECT pid FROM healer_ddl.gates() WHERE modest OR healer_ddl.outranks_this_node(migration))))
 $$;
 
 -- Takes the advisory locks of a request, and returns its number. It passes over numbers that a client has locked.
-CREATE OR REPLACE FUNCTION healer_ddl.post_request(needs jsonb) RETURNS integer LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.post_request(needs jsonb, optional boolean) RETURNS integer
+LANGUAGE plpgsql AS $$
 DECLARE
 	request integer;
 BEGIN
@@ -97,7 +101,7 @@ BEGIN
 		-- nextval() would change the client's lastval()
 		request := setval('healer_ddl.requests', CASE WHEN request < 2100000000 THEN request + 4 ELSE 2000000000 END);
 		PERFORM FROM jsonb_each_text(needs) WHERE NOT pg_try_advisory_xact_lock_shared(
-			key::oid::integer, request + CASE value WHEN 'share' THEN 1 WHEN 'precaution' THEN 2 ELSE 0 END);
+			key::oid::integer, request + (value = 'share')::integer + 2 * optional::integer);
 		-- the last lock says that it is complete
 		IF NOT FOUND AND pg_try_advisory_xact_lock_shared(0, request) THEN
 			RETURN request;
@@ -107,11 +111,12 @@ END $$;
 
 -- Makes a request, and returns the last answer. Unless that is "held" or "part", the request is withdrawn. The word is
 -- "yield" if the session is in_the_way(). If patient is set, the time in which a node catches up does not count.
-CREATE OR REPLACE FUNCTION healer_ddl.request_lock(needs jsonb, deadline timestamptz, patient boolean) RETURNS text[]
-LANGUAGE plpgsql SET client_min_messages = error AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.request_lock(needs jsonb, optional boolean, deadline timestamptz, patient boolean)
+RETURNS text[] LANGUAGE plpgsql SET client_min_messages = error AS $$
 DECLARE
 	request integer;
 	ids oid[] := ARRAY(SELECT jsonb_object_keys(needs));
+	turn boolean := ids = ARRAY['healer_ddl.recent'::regclass::oid];
 	began timestamptz := clock_timestamp();
 	looked timestamptz := began;
 	woken timestamptz := '-infinity';
@@ -121,24 +126,25 @@ DECLARE
 	used text[];
 	used_at timestamptz;
 BEGIN
-	PERFORM healer_ddl.lock_here(unnest(ids), 'LOCK ONLY %s IN SHARE UPDATE EXCLUSIVE MODE');
-	IF healer_ddl.keeps_snapshot() AND healer_ddl.noted('overtaken')::oid[] @> ids IS NOT TRUE THEN
+	PERFORM healer_ddl.lock_here(unnest(ids),
+		CASE WHEN turn THEN 'LOCK %s IN ROW SHARE MODE' ELSE 'LOCK ONLY %s IN SHARE UPDATE EXCLUSIVE MODE' END);
+	IF NOT turn AND healer_ddl.keeps_snapshot() AND healer_ddl.noted('overtaken')::oid[] @> ids IS NOT TRUE THEN
 		-- so no row arrives unnoticed
 		PERFORM healer_ddl.lock_here(key::oid, CASE value WHEN 'share' THEN 'LOCK %s IN SHARE MODE' ELSE 'LOCK %s' END)
 		FROM jsonb_each_text(needs);
 	END IF;
 	deadline := deadline + (clock_timestamp() - began);
-	request := healer_ddl.post_request(needs);
+	request := healer_ddl.post_request(needs, optional);
 	LOOP
 		answer := healer_ddl.agent_answer();
 		words := CASE WHEN answer.words[1] = request::text THEN answer.words END;
 		IF words[2] IN ('held', 'part') THEN
-			PERFORM healer_ddl.note('agent', coalesce(healer_ddl.noted('agent'), answer.agent));
+			PERFORM healer_ddl.note('agent', coalesce(healer_ddl.noted('agent'), answer.agent)) WHERE NOT turn;
 			RETURN words;
 		ELSIF answer.agent IS NULL AND clock_timestamp() > woken + '1 s' THEN
 			woken := clock_timestamp();
 			words := CASE WHEN NOT healer_ddl.wake_agents() THEN '{0,none}'::text[] END;
-		ELSIF words IS NOT NULL AND healer_ddl.in_the_way() THEN
+		ELSIF words IS NOT NULL AND NOT (turn AND words[2] = 'slow') AND healer_ddl.in_the_way(turn) THEN
 			words := '{0,yield}';
 		ELSIF words[2] = 'busy' AND patient THEN
 			deadline := least(deadline + (clock_timestamp() - looked), began + '1 hour');
@@ -150,7 +156,7 @@ BEGIN
 		ELSIF words[2] IN ('slow', 'busy', 'link') AND looked < used_at + '2 s' THEN
 			words := used;
 		END IF;
-		EXIT WHEN words[2] IN ('none', 'yield', 'idle', 'old', 'mixed', 'lost') OR looked > deadline;
+		EXIT WHEN words[2] IN ('none', 'yield', 'idle', 'old', 'mixed', 'lost', 'rival') OR looked > deadline;
 		PERFORM pg_sleep(least(extract(epoch FROM looked - began) / 50 + 0.005, 0.05));
 	END LOOP;
 	RAISE SQLSTATE 'HL000';
@@ -177,7 +183,14 @@ BEGIN
 		PERFORM pg_stat_clear_snapshot();
 		SELECT migration INTO rival FROM healer_ddl.gates() WHERE needs ? rel::text;
 		IF NOT FOUND THEN
-			words := healer_ddl.request_lock(needs, deadline, timeout IS NULL AND NOT granted);
+			words := healer_ddl.request_lock(needs, optional, deadline, timeout IS NULL AND NOT granted);
+		ELSE
+			words := ARRAY['0', 'rival', split_part(rival, ' ', 3)];
+			EXIT WHEN healer_ddl.outranks_this_node(rival) AND granted;
+		END IF;
+		IF words[2] = 'rival' THEN
+			PERFORM pg_sleep(0.1);
+		ELSE
 			EXIT WHEN words[2] IS DISTINCT FROM 'yield';
 			PERFORM healer_ddl.note('overtaken',
 				(healer_ddl.noted('overtaken')::text[] || ARRAY(SELECT jsonb_object_keys(needs)))::text)
@@ -187,53 +200,41 @@ BEGIN
 				PERFORM pg_sleep(0.3);
 				EXIT WHEN (healer_ddl.agent_answer()).words[2] = 'noted';
 			END LOOP;
-			EXIT WHEN healer_ddl.in_the_way();
-		ELSE
-			words := ARRAY['0', 'rival', split_part(rival, ' ', 3)];
-			EXIT WHEN healer_ddl.outranks_this_node(rival) AND granted;
-			PERFORM pg_sleep(0.05);
+			EXIT WHEN healer_ddl.in_the_way(needs ? 'healer_ddl.recent'::regclass::oid::text);
 		END IF;
 		EXIT WHEN clock_timestamp() > deadline;
 	END LOOP;
 	RETURN words;
 END $$;
 
--- Locks tables on all other nodes until these have applied this transaction. needs is by needs_of(), for each OID.
+CREATE OR REPLACE FUNCTION healer_ddl.names_of(needs jsonb) RETURNS text LANGUAGE sql STABLE AS $$
+	SELECT left(string_agg(id::oid::regclass::text, ', '), 500) FROM jsonb_object_keys(needs) id
+$$;
+
+-- Locks tables on all other nodes until these have applied this transaction. needs has a mode for each OID.
 CREATE OR REPLACE FUNCTION healer_ddl.lock_tables(needs jsonb, optional boolean) RETURNS void
 LANGUAGE plpgsql STRICT AS $$
 DECLARE
 	had text[] := healer_ddl.noted('tables');
 	tried text[] := CASE WHEN optional THEN healer_ddl.noted('tried') END;
-	rel regclass;
 	names text;
 	words text[];
 BEGIN
 	needs := needs - (had || tried || '{}');
 	PERFORM healer_ddl.require_current(id::oid) FROM jsonb_object_keys(needs) id;
-	SELECT string_agg(id::oid::regclass::text, ', ') INTO names FROM jsonb_object_keys(needs) id;
+	names := healer_ddl.names_of(needs);
 	IF names IS NOT NULL AND healer_ddl.noted('waived') IS NULL THEN
-		-- Rows that arrived after the transaction has copied or updated the table would miss that,
-		-- so they have to make it fail.
-		FOR rel IN
-			SELECT relation FROM healer_ddl.locks()
-			WHERE pid = pg_backend_pid() AND needs ->> relation::text = 'discard'
-				AND EXISTS (
-					SELECT FROM pg_locks JOIN pg_class c ON c.oid = relation
-					WHERE pid = pg_backend_pid() AND relkind = 'r' AND mode ~ '^(Row|Access)Exclusive'
-						AND c.oid >= 16384 AND relnamespace <> 'healer_ddl'::regnamespace)
-		LOOP
-			PERFORM healer_ddl.lock_here(rel, 'LOCK %s');
-		END LOOP;
 		words := healer_ddl.await_lock(needs, optional);
 		IF words[2] IN ('held', 'part') THEN
 			PERFORM healer_ddl.note('tables', (had || ARRAY(SELECT jsonb_object_keys(needs)))::text);
 			PERFORM healer_ddl.emit(jsonb_build_object(
-				'kind', 'columns', 'migration', healer_ddl.migration_name(pg_current_xact_id()::xid)));
+				'kind', 'columns', 'migration', healer_ddl.migration_name(pg_current_xact_id()::xid)))
+			WHERE healer_ddl.noted('builds') IS NULL;
 		ELSIF optional THEN
 			PERFORM healer_ddl.note('tried', (tried || ARRAY(SELECT jsonb_object_keys(needs)))::text);
 			RETURN;
 		END IF;
-		PERFORM healer_ddl.report_lock(left(names, 500), words) WHERE words[2] IS DISTINCT FROM 'held';
+		PERFORM healer_ddl.report_lock(names, words) WHERE words[2] IS DISTINCT FROM 'held';
 	END IF;
 	-- Deferred triggers may be set to fire at once, so each statement asks for its own check.
 	INSERT INTO healer_ddl.pending SELECT 'lock', 0 WHERE NOT optional AND healer_ddl.noted('agent') IS NOT NULL;
@@ -250,15 +251,20 @@ BEGIN
 		RAISE WARNING '%, so rows that they write meanwhile may have to be checked', failure
 			USING DETAIL = healer_ddl.explain_answer(words);
 	ELSIF words[2] = 'yield' THEN
-		RAISE deadlock_detected USING MESSAGE = failure,
-			DETAIL = 'Changes of another node wait for this transaction, which has already used their table.',
-			HINT = CASE
-				WHEN healer_ddl.noted('begun') IS NULL
-					THEN 'Begin the transaction with SELECT healer_ddl.lock_table(''its name'').'
-				ELSE 'Run the migration again: it then takes the lock at its first DDL.'
-			END;
+		PERFORM healer_ddl.note_failed_write();
+		RAISE deadlock_detected USING MESSAGE = failure, DETAIL = healer_ddl.explain_answer(words),
+			HINT = 'Run the migration again: it then takes the lock earlier. '
+				'If it begins with LOCK, TRUNCATE or FOR UPDATE, put SELECT healer_ddl.lock_table(''its name'') first.';
 	ELSE
 		RAISE lock_not_available USING MESSAGE = failure, DETAIL = healer_ddl.explain_answer(words),
 			HINT = 'Run the migration again when that has passed; see healer status.';
 	END IF;
 END $$;
+
+-- The migration whose lock covers this transaction, if that ends a concurrent build: it is the build's first one.
+CREATE OR REPLACE FUNCTION healer_ddl.building_migration() RETURNS text LANGUAGE sql AS $$
+	SELECT pg_stat_clear_snapshot();
+	SELECT healer_ddl.migration_name(split_part(rest, ' ', 1)::xid) FROM healer_ddl.agent_sessions('healer: lock ')
+	WHERE split_part(rest, ' ', 4) = pg_backend_pid()::text AND split_part(rest, ' ', 3) = 'held'
+	ORDER BY age(split_part(rest, ' ', 1)::xid) LIMIT 1
+$$;

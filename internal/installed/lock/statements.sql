@@ -1,110 +1,22 @@
--- Which tables a migration has to lock on all nodes: those whose rows get another meaning, or another rule.
+-- What blocks a table's writers on one server does so on all nodes, unless it is known to be harmless. Rows in flight
+-- cannot arrive once a transaction has locked them out. So it locks what it can foresee before a statement, and
+-- afterwards whatever else PostgreSQL has locked.
 
--- The tables of a schema, or those that have a column of a type, perhaps within another type.
-CREATE OR REPLACE FUNCTION healer_ddl.tables_using(class regclass, id oid) RETURNS SETOF oid LANGUAGE sql STABLE AS $$
-	WITH RECURSIVE used(class, id) AS (
-		SELECT class::oid, id
-		UNION SELECT part.* FROM used u, LATERAL (
-			SELECT classid, objid FROM pg_depend
-			WHERE (refclassid, refobjid) = (u.class, u.id) AND classid IN ('pg_class'::regclass, 'pg_type'::regclass)
-			UNION SELECT 'pg_type'::regclass, reltype FROM pg_class WHERE (tableoid, oid) = (u.class, u.id)) part)
-	SELECT id FROM used JOIN pg_class ON (tableoid, oid) = (class, id) WHERE relkind IN ('r', 'p')
-$$;
-
--- The tables that depend on a name in a statement. PostgreSQL has not yet checked who owns the object, so this does.
-CREATE OR REPLACE FUNCTION healer_ddl.tables_behind(kind text, name text, author jsonb) RETURNS SETOF oid
-LANGUAGE plpgsql STRICT AS $$
-DECLARE
-	role text := author ->> 'role';
-	parts pg_catalog.name[] := parse_ident(name, false);
-	last integer := cardinality(parts);
-	path oid[];
+-- Whether this transaction has made a table. Its age shows in the dependency of its row type, which no command
+-- rewrites.
+CREATE OR REPLACE FUNCTION healer_ddl.is_new(rel oid) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-	IF kind = 'schema' THEN
-		RETURN QUERY SELECT healer_ddl.tables_using(tableoid, oid) FROM pg_namespace
-		WHERE nspname = parts[1] AND pg_has_role(role, nspowner, 'USAGE');
-	ELSIF kind IN ('type', 'domain') THEN
-		path := CASE last WHEN 1 THEN healer_ddl.path_of(author)
-			ELSE ARRAY(SELECT oid FROM pg_namespace WHERE nspname = parts[last - 1]) END;
-		RETURN QUERY SELECT healer_ddl.tables_using('pg_type', t.oid) FROM (
-			SELECT oid, typowner FROM pg_type WHERE typname = parts[last] AND typnamespace = ANY (path)
-			ORDER BY array_position(path, typnamespace) LIMIT 1) t
-		WHERE pg_has_role(role, typowner, 'USAGE');
-	ELSE
-		RETURN QUERY SELECT c.oid FROM healer_ddl.resolve(name, author) id
-		JOIN pg_class c ON c.oid = id JOIN pg_namespace n ON n.oid = relnamespace
-		WHERE CASE kind WHEN 'parent' THEN has_any_column_privilege(role, id, 'REFERENCES')
-			ELSE pg_has_role(role, relowner, 'USAGE') OR pg_has_role(role, nspowner, 'USAGE') END;
-	END IF;
+	RETURN (SELECT CASE WHEN age(d.xmin) BETWEEN -100000 AND 0 THEN healer_ddl.is_own(d.xmin) ELSE false END
+		FROM pg_class c JOIN pg_depend d ON (classid, objid, deptype) = ('pg_type'::regclass, reltype, 'i')
+		WHERE c.oid = rel AND relkind IN ('r', 'p'));
 END $$;
 
--- What ALTER TABLE needs of its table; see needs_of().
-CREATE OR REPLACE FUNCTION healer_ddl.need_of_actions(s healer_ddl.statement, actions text) RETURNS text
-LANGUAGE sql STABLE AS $$
-	SELECT CASE
-		WHEN actions ~* '(^|,) ?((drop|rename) (?!constraint\M)|alter (column )?\S+ (set data )?type\M)' THEN 'discard'
-		WHEN actions ~* '^add (constraint \S+ )?foreign key\M([^,(]|\([^)]*\))*$' THEN 'share'
-		WHEN actions ~* '(^|,) ?(drop|set schema|set unlogged|detach partition)\M|\m(set|drop) expression\M'
-			OR actions
-				~* '\m(not null|check|unique|primary key|references|(as|replica) identity)\M|\mexclude ?(\(|using\M)'
-			OR actions ~* '\madd (column )?(if not exists )?(?!column )\S+ (small|big)?serial\d?\M'
-			OR actions ~* '\madd\M.*\mdefault\M' AND healer_ddl.may_vary(s) THEN 'exclusive'
-		WHEN actions ~* '^(add|alter|enable|disable)\M' THEN 'precaution' END
-$$;
-
--- The tables at the other end of those foreign keys that a statement drops or makes anew, to judge by the names in it.
-CREATE OR REPLACE FUNCTION healer_ddl.linked_tables(rel oid, code text) RETURNS SETOF oid LANGUAGE sql STABLE AS $$
-	SELECT CASE rel WHEN conrelid THEN confrelid ELSE conrelid END FROM pg_constraint
-	JOIN pg_attribute ON attrelid = rel AND attnum = ANY (CASE rel WHEN conrelid THEN conkey ELSE confkey END)
-	WHERE contype = 'f' AND conparentid = 0 AND rel IN (conrelid, confrelid) AND code ~* '\m(type|drop)\M'
-		AND (code ~* '^drop' OR ARRAY[lower(attname), lower(conname)] && regexp_split_to_array(lower(code), '\W+'))
-$$;
-
--- The tables that a statement has to lock. The need is one of:
---   share: readers may go on, as they do on one server;
---   exclusive: they wait too, because a reader that went on to write would deadlock with the statement;
---   discard: exclusive, and the statement discards the old form of rows, which its transaction may have converted;
---   precaution: none, but the statement keeps other nodes' rows out, so a later one could not wait for them.
-CREATE OR REPLACE FUNCTION healer_ddl.needs_of(s healer_ddl.statement, author jsonb)
-RETURNS TABLE (rel oid, need text) LANGUAGE plpgsql AS $$
-DECLARE
-	start constant text := '^\w+ \w+\M ?(?:if exists\M ?)?(?:only\M ?)?';
-	words text := regexp_replace(s.code, ' ?("[^"]*")+ ?', ' x ', 'g');
-	actions text := regexp_replace(words, start || '[^ .*]+( ?\. ?[^ .*]+)*[ *]*', '', 'i');
-	kind text := lower(substring(s.code FROM '^\w+ (\w+)'));
-	name text := healer_ddl.name_after(s.code, start);
+-- Whether other nodes may be writing a table.
+CREATE OR REPLACE FUNCTION healer_ddl.has_other_writers(rel oid) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-	IF words ~* '\mconcurrently\M' THEN
-		-- it commits on its way, and is meant to hold up nobody
-		RETURN;
-	ELSIF words ~* '^create unique index\M' THEN
-		name := healer_ddl.name_after(s.code, '^[^"(]*(?:"[^"]*")* ?\mon\M ?(?:only\M ?)?');
-		RETURN QUERY SELECT healer_ddl.tables_behind('table', name, author), 'share';
-	ELSIF words ~* '^drop (table\M|(schema|type|domain)\M.*\mcascade$)' THEN
-		RETURN QUERY SELECT coalesce(relid::oid, id), 'discard'
-		FROM regexp_matches(regexp_replace(s.code, start, '', 'i'), '(?:"[^"]*"|[^",])+', 'g') listed,
-			healer_ddl.tables_behind(kind, healer_ddl.name_after(listed[1], '^ ?'), author) id
-			LEFT JOIN pg_partition_ancestors(id) ON true;
-	ELSIF words ~* '^alter (schema\M.* rename to|type\M.* (rename value|attribute)|domain\M.* (check|not null))\M' THEN
-		RETURN QUERY SELECT healer_ddl.tables_behind(kind, name, author), 'exclusive';
-	ELSIF words ~* '^alter table\M' AND NOT healer_ddl.switches_local(s, healer_ddl.resolve(name, author)) THEN
-		RETURN QUERY SELECT healer_ddl.tables_behind('table', name, author), healer_ddl.need_of_actions(s, actions);
-		RETURN QUERY SELECT healer_ddl.tables_behind('parent', healer_ddl.name_after(parent[1], '^ ?'), author), 'share'
-		FROM regexp_matches(s.code, '"[^"]*"|\mreferences\M((?:"[^"]*"|[^",(])+)', 'gi') parent
-		WHERE FOUND AND healer_ddl.has_other_writers(healer_ddl.resolve(name, author));
-		name := healer_ddl.name_after(s.code, '\m(?:attach|detach) partition ?');
-		RETURN QUERY SELECT healer_ddl.tables_behind('table', name, author), 'exclusive';
-	END IF;
+	RETURN healer_ddl.is_new(rel) IS FALSE AND healer_ddl.is_replicated(rel)
+		AND NOT healer_ddl.stays('pg_class'::regclass, rel, 0);
 END $$;
-
--- Whether other nodes may be writing a table. They do not know one that this transaction has made. Its
--- age shows in the dependency of its row type, which no command rewrites.
-CREATE OR REPLACE FUNCTION healer_ddl.has_other_writers(rel oid) RETURNS boolean LANGUAGE sql AS $$
-	SELECT healer_ddl.is_replicated(rel) AND NOT healer_ddl.stays('pg_class'::regclass, rel, 0)
-		AND CASE WHEN age(d.xmin) BETWEEN -100000 AND 0 THEN NOT healer_ddl.is_own(d.xmin) ELSE true END
-	FROM pg_class c JOIN pg_depend d ON (classid, objid, deptype) = ('pg_type'::regclass, reltype, 'i')
-	WHERE c.oid = rel AND relkind IN ('r', 'p')
-$$;
 
 -- A statement of the client's query string, and those that follow it there in its transaction.
 CREATE OR REPLACE FUNCTION healer_ddl.rest_of_query(s healer_ddl.statement) RETURNS SETOF healer_ddl.statement
@@ -118,39 +30,143 @@ BEGIN
 	END LOOP;
 END $$;
 
--- Takes the locks for the running statement, which a function runs if nested is set. Rows in flight cannot arrive once
--- the transaction has locked them out, so it locks as early as it can: for the rest of the query string too, and for
--- what an earlier attempt with the same first statement has failed to lock.
-CREATE OR REPLACE FUNCTION healer_ddl.lock_for(s healer_ddl.statement, nested boolean) RETURNS void
+-- The tables whose writers this transaction blocks, with the modes of effect_of(). Parts go with their whole.
+CREATE OR REPLACE FUNCTION healer_ddl.blocked() RETURNS TABLE (rel oid, mode text) LANGUAGE plpgsql AS $$
+DECLARE
+	had oid[] := healer_ddl.noted('tables');
+BEGIN
+	RETURN QUERY WITH held AS MATERIALIZED (
+		SELECT relation, min(CASE l.mode WHEN 'AccessExclusiveLock' THEN 'exclusive' ELSE 'share' END)
+		FROM pg_locks l JOIN pg_class c ON c.oid = relation AND relkind IN ('r', 'p') AND relpersistence = 'p'
+		WHERE pid = pg_backend_pid() AND relation = ANY (had) IS NOT TRUE
+			AND l.mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
+		GROUP BY relation)
+	SELECT * FROM held WHERE NOT EXISTS (SELECT FROM pg_inherits
+		WHERE inhrelid = relation AND (inhparent = ANY (had) OR inhparent IN (SELECT relation FROM held)));
+END $$;
+
+-- The tables that an earlier attempt has failed to lock. Another role's attempt may have the same number.
+CREATE OR REPLACE FUNCTION healer_ddl.contended(attempt text, role text) RETURNS SETOF oid LANGUAGE sql AS $$
+	SELECT relid FROM healer_ddl.recent WHERE deed = 'contended' AND content::text = attempt
+		AND has_table_privilege(role, relid, 'UPDATE, DELETE, TRUNCATE, REFERENCES')
+$$;
+
+-- Whether the running statement gets a record, and so can be locked on the other nodes.
+CREATE OR REPLACE FUNCTION healer_ddl.can_protect(role text) RETURNS boolean LANGUAGE sql AS $$
+	SELECT NOT healer_ddl.withheld() AND healer_ddl.may_become(role)
+$$;
+
+-- Locks tables for the running statement, or refuses it. needs has the mode for each OID.
+CREATE OR REPLACE FUNCTION healer_ddl.protect(needs jsonb) RETURNS void LANGUAGE plpgsql STRICT AS $$
+DECLARE
+	role text := healer_ddl.client_role();
+BEGIN
+	IF healer_ddl.can_protect(role) THEN
+		PERFORM healer_ddl.lock_tables(needs, false);
+		PERFORM healer_ddl.refuse_repetition();
+	ELSIF healer_ddl.wake_agents() THEN
+		RAISE object_not_in_prerequisite_state USING
+			MESSAGE = format('healer: %s cannot be changed like this while other nodes take writes',
+				healer_ddl.names_of(needs)),
+			DETAIL = CASE WHEN healer_ddl.withheld()
+				THEN format('A record could stop the readers of the slots %s.', healer_ddl.settings() -> 'withheld')
+				ELSE format('The owner of the subscriptions cannot SET ROLE to %I.', role) END,
+			HINT = CASE WHEN healer_ddl.withheld()
+				THEN 'Prepare these readers, as healer doctor says. '
+				ELSE 'Run the migration as the owner of the tables, or after SET ROLE to it. ' END
+				|| 'If no client writes to them meanwhile, SET healer.record_ddl = off will do too.';
+	END IF;
+END $$;
+
+-- Takes the locks for the running statement, which a function runs if nested is set. It also does for the rest of the
+-- query string, and for what an earlier attempt with the same first statement has failed to lock. If the transaction
+-- goes on, even a harmless statement asks for its tables, because a later one could not.
+CREATE OR REPLACE FUNCTION healer_ddl.lock_before(s healer_ddl.statement, nested boolean) RETURNS void
 LANGUAGE plpgsql SET jit = off AS $$
 DECLARE
 	author jsonb := healer_ddl.author();
+	able boolean := healer_ddl.can_protect(author ->> 'role');
 	first boolean := healer_ddl.noted('attempt') IS NULL;
 	goes_on boolean := nested OR statement_timestamp() <> transaction_timestamp();
 	statements healer_ddl.statement[] := ARRAY[s];
-	needs jsonb;
-	precautions jsonb;
+	foreseen jsonb;
+	needed boolean;
+	again jsonb;
 BEGIN
-	IF NOT nested AND healer_ddl.noted('query') IS DISTINCT FROM statement_timestamp()::text THEN
+	IF able AND first AND s.sql IS NOT NULL THEN
+		PERFORM healer_ddl.note('attempt', (hashtext(concat(author -> 'role', s.sql)) & 2147483647)::text);
+		PERFORM healer_ddl.take_turn(s);
+		SELECT jsonb_object_agg(rel, 'exclusive') INTO again
+		FROM healer_ddl.contended(healer_ddl.noted('attempt'), author ->> 'role') rel
+		WHERE healer_ddl.has_other_writers(rel);
+	END IF;
+	IF able AND NOT nested AND healer_ddl.noted('query') IS DISTINCT FROM statement_timestamp()::text THEN
 		statements := ARRAY(SELECT healer_ddl.rest_of_query(s));
 		PERFORM healer_ddl.note('query', statement_timestamp()::text);
 	END IF;
-	PERFORM healer_ddl.note('attempt', (hashtext(concat(author, s.sql)) & 2147483647)::text) WHERE first;
-	-- the strongest comes last
-	SELECT jsonb_object_agg(rel, need ORDER BY need DESC) FILTER (WHERE need <> 'precaution'),
-		jsonb_object_agg(rel, need) FILTER (WHERE need = 'precaution' AND goes_on)
-	INTO needs, precautions FROM (
-		WITH named AS (SELECT n.*, code FROM unnest(statements) one, healer_ddl.needs_of(one, author) n)
-		SELECT rel, need FROM named WHERE need IS NOT NULL
-		UNION SELECT healer_ddl.linked_tables(rel, code), 'exclusive' FROM named WHERE need IN ('exclusive', 'discard')
-		UNION SELECT relid, 'exclusive' FROM healer_ddl.recent
-		WHERE first AND deed = 'contended' AND content::text = healer_ddl.noted('attempt')
-			-- another role's attempt may have the same number
-			AND has_table_privilege(author ->> 'role', relid, 'UPDATE, DELETE, TRUNCATE, REFERENCES')
-	) n WHERE healer_ddl.has_other_writers(rel);
-	PERFORM healer_ddl.lock_tables(needs, false), healer_ddl.lock_tables(precautions, true);
-	PERFORM healer_ddl.note('begun', 'on');
+	-- the stronger mode comes last
+	SELECT jsonb_object_agg(rel, mode ORDER BY mode DESC), bool_or(n.needed) INTO foreseen, needed
+	FROM unnest(statements) one, healer_ddl.needs_of(one, author) n WHERE healer_ddl.has_other_writers(rel);
+	PERFORM healer_ddl.note('private', (
+		SELECT 'on' FROM healer_ddl.named_tables(s, author) WHERE NOT parent
+		HAVING NOT bool_or(healer_ddl.has_other_writers(rel))));
+	IF needed OR again IS NOT NULL THEN
+		IF s.code ~* '^create unique index concurrently\M' THEN
+			PERFORM healer_ddl.note('builds', 'on'), healer_ddl.raise_flag('builds', pg_backend_pid());
+		END IF;
+		PERFORM healer_ddl.protect(
+			coalesce(jsonb_object_agg(rel, mode), '{}') || coalesce(again, '{}') || coalesce(foreseen, '{}'))
+		FROM healer_ddl.blocked() WHERE healer_ddl.has_other_writers(rel);
+	ELSIF able AND goes_on THEN
+		PERFORM healer_ddl.lock_tables(foreseen, true);
+	END IF;
 END $$;
+
+-- Locks what lock_before() has not foreseen, for a statement that has changed something which all nodes have. After
+-- one that is harmless, or about new tables, the rows in flight can wait for the commit as clients would.
+CREATE OR REPLACE FUNCTION healer_ddl.lock_after(s healer_ddl.statement) RETURNS void
+LANGUAGE plpgsql SET jit = off AS $$
+BEGIN
+	IF NOT healer_ddl.all_write() OR healer_ddl.opts_out(healer_ddl.client_role()) THEN
+		RETURN;
+	ELSIF healer_ddl.noted('private') IS NULL AND (healer_ddl.effect_of(s)).harmless IS NOT TRUE THEN
+		PERFORM healer_ddl.protect(jsonb_object_agg(rel, mode))
+		FROM healer_ddl.blocked() WHERE healer_ddl.has_other_writers(rel);
+	END IF;
+	PERFORM healer_ddl.note('private', NULL), healer_ddl.announce_at_commit();
+END $$;
+
+-- A transaction that has written rows before its DDL can fail because rows in flight wait for those. Its next attempt
+-- is known by the text of its first UPDATE or DELETE, and locks each table before it writes there.
+CREATE OR REPLACE FUNCTION healer_ddl.lock_before_write(rel oid) RETURNS void LANGUAGE plpgsql SET jit = off AS $$
+DECLARE
+	role text := healer_ddl.outer_role();
+	failed bigint := pg_sequence_last_value('healer_ddl.failed_write');
+	attempt text;
+BEGIN
+	IF NOT healer_ddl.takes_locks(role) OR NOT healer_ddl.may_become(role) OR healer_ddl.depth() > 0
+		OR NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND pg_has_role(role, relowner, 'USAGE'))
+	THEN
+		RETURN;
+	ELSIF healer_ddl.noted('first write') IS NULL THEN
+		IF failed >> 32 IS DISTINCT FROM hashtext(current_query()) THEN
+			RETURN;
+		END IF;
+		-- should that text be an application's too, it costs only one lock
+		PERFORM setval('healer_ddl.failed_write', 0);
+		PERFORM healer_ddl.note('first write', (failed >> 32)::text), set_config('healer_ddl.write', 'again', true);
+		attempt := failed & 2147483647;
+	END IF;
+	PERFORM healer_ddl.lock_tables(jsonb_object_agg(id, 'exclusive'), false)
+	FROM (SELECT rel UNION SELECT healer_ddl.contended(attempt, role)) t(id) WHERE healer_ddl.has_other_writers(id);
+END $$;
+
+-- Leaves what lock_before_write() needs, in a sequence, which the rollback spares.
+CREATE OR REPLACE FUNCTION healer_ddl.note_failed_write() RETURNS void LANGUAGE sql AS $$
+	SELECT setval('healer_ddl.failed_write', hash::bigint << 32 | coalesce(healer_ddl.noted('attempt')::bigint, 0))
+	FROM coalesce(healer_ddl.noted('first write'), current_setting('healer_ddl.write', true)) hash
+	WHERE pg_input_is_valid(hash, 'integer')
+$$;
 
 -- Locks a table on the other nodes, if PostgreSQL has let the caller lock it here.
 CREATE OR REPLACE FUNCTION healer_ddl.lock_elsewhere(rel regclass) RETURNS void

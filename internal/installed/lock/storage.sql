@@ -3,3 +3,6 @@ CREATE UNLOGGED SEQUENCE IF NOT EXISTS healer_ddl.requests INCREMENT 4 MINVALUE 
 
 -- When agents were last woken, in seconds.
 CREATE UNLOGGED SEQUENCE IF NOT EXISTS healer_ddl.woken MINVALUE 0;
+
+-- Which transaction has last failed after it had written rows: see note_failed_write().
+CREATE UNLOGGED SEQUENCE IF NOT EXISTS healer_ddl.failed_write MINVALUE -9223372036854775808;

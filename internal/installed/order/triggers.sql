@@ -66,12 +66,18 @@ BEGIN
 END $$;
 
 -- While no recorder answers, as with agents of release 0.7, a statement begins with a record in its own transaction.
--- That misses the versions that arrive while it runs.
+-- That misses the versions that arrive while it runs. No other trigger sees a migration that begins with an UPDATE.
 CREATE OR REPLACE FUNCTION healer_ddl.order_statement() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
 	IF pg_sequence_last_value('healer_ddl.asked') = 1 THEN
 		PERFORM healer_ddl.come_after(NULL);
+	END IF;
+	IF coalesce(nullif(current_setting('healer_ddl.write', true), ''),
+		set_config('healer_ddl.write', hashtext(current_query())::text, true))
+		IN ('again', (pg_sequence_last_value('healer_ddl.failed_write') >> 32)::text)
+	THEN
+		PERFORM healer_ddl.lock_before_write(TG_RELID);
 	END IF;
 	RETURN NULL;
 END $$;

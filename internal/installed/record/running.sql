@@ -145,7 +145,7 @@ DECLARE
 	dropped name;
 BEGIN
 	IF tag <> 'DROP TABLE' OR NOT healer_ddl.stands_alone(context) OR strpos(context, E'\nSQL function') > 0 THEN
-		RETURN tag = 'CREATE TABLE' AND healer_ddl.all_temporary(context);
+		RETURN tag ~ '^CREATE' AND healer_ddl.all_temporary(context);
 	END IF;
 	dropped := substring(
 		lower(healer_ddl.text_around(context) COLLATE "C") FROM 'drop table (?:if exists )?(\w+);?(?:"\n|$)');

@@ -10,7 +10,8 @@ LANGUAGE sql AS $$
 	SELECT healer_ddl.emit(jsonb_set(author, '{settings}', (author -> 'settings') || healer_ddl.custom_settings(sql))
 		|| jsonb_build_object('kind', 'statement', 'sql', spelled)
 		|| jsonb_strip_nulls(more || jsonb_build_object('roles', healer_ddl.named_roles(spelled),
-			'migration', CASE WHEN healer_ddl.all_write() THEN healer_ddl.migration_name(pg_current_xact_id()::xid) END,
+			'migration', coalesce(more ->> 'migration',
+				CASE WHEN healer_ddl.all_write() THEN healer_ddl.migration_name(pg_current_xact_id()::xid) END),
 			'rights', healer_ddl.rights_of(((author || more) ->> 'role')::name, spelled),
 			'owners', CASE
 				WHEN sql ~* '^drop\s+owned\M' THEN (
@@ -48,6 +49,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
 	sql text := s.sql;
 	model oid;
+	migration text;
 BEGIN
 	IF tag = 'CREATE TABLE' THEN
 		model := healer_ddl.resolve(
@@ -60,6 +62,7 @@ BEGIN
 			RETURN;
 		END IF;
 		sql := regexp_replace(sql, '\mconcurrently\M', '', 'i');
+		migration := healer_ddl.building_migration();
 	ELSIF tag = 'ALTER SEQUENCE' AND healer_ddl.settings() -> 'places' <> '0'
 		AND s.code ~* ' (increment|start|restart)\M'
 	THEN
@@ -71,7 +74,8 @@ BEGIN
 		sql := healer_ddl.with_fixed_bounds(s, made[1]);
 	END IF;
 	PERFORM healer_ddl.record_statement(sql, CASE WHEN tag = 'CREATE TABLE' THEN healer_ddl.about(made[1]) ELSE '{}' END
-		|| jsonb_build_object('new', made::text[], 'indexes', healer_ddl.numbered_indexes(made[1])));
+		|| jsonb_build_object(
+			'new', made::text[], 'indexes', healer_ddl.numbered_indexes(made[1]), 'migration', migration));
 	PERFORM healer_ddl.replicate(t), healer_ddl.keep_identities(t) FROM unnest(made) t;
 END $$;
 
@@ -120,6 +124,7 @@ BEGIN
 	IF tag ~ '^DROP (TABLE|INDEX|SEQUENCE|VIEW|MATERIALIZED VIEW)$' AND s.sql IS NOT NULL THEN
 		s.sql := format('%s IF EXISTS %s%s', tag, names, CASE WHEN s.code ~* '\mcascade$' THEN ' CASCADE' END);
 	END IF;
+	PERFORM healer_ddl.lock_after(s);
 	IF healer_ddl.recorded(s, tag, false) THEN
 		PERFORM healer_ddl.record_statement(s.sql, jsonb_build_object('late', healer_ddl.horizon()));
 		PERFORM healer_ddl.keep_identities(id) FROM healer_ddl.may_have_lost_keys() id;
@@ -149,7 +154,9 @@ BEGIN
 	IF c.shared IS NOT TRUE OR tag = 'ALTER TABLE' AND healer_ddl.switches_local(s, c.rel) THEN
 		PERFORM healer_ddl.report_local(c.class, c.object) WHERE tag ~ '^(CREATE|SELECT) ';
 		RETURN;
-	ELSIF NOT healer_ddl.recorded(s, tag, true) THEN
+	END IF;
+	PERFORM healer_ddl.lock_after(s);
+	IF NOT healer_ddl.recorded(s, tag, true) THEN
 		RETURN;
 	ELSIF tag = 'ALTER TABLE' AND healer_ddl.keeps_snapshot() THEN
 		PERFORM healer_ddl.require_current(id)

@@ -4,7 +4,7 @@ IF to_regprocedure('healer_ddl.recorded_event_triggers()') IS NULL THEN
 	LANGUAGE sql STABLE AS $$SELECT '{}'::pg_catalog.jsonb$$;
 END IF;
 
--- What this node's migrations have lately done to a column: added it, updated it, or vacated its name.
+-- What migrations have lately done: added or updated a column, vacated its name, contended for a table, or run at all.
 CREATE UNLOGGED TABLE IF NOT EXISTS healer_ddl.recent (
 	relid oid NOT NULL,
 	attnum smallint,

@@ -11,12 +11,19 @@ CREATE OR REPLACE FUNCTION healer_ddl.start_note(context text) RETURNS text LANG
 	SELECT 'start ' || md5(regexp_replace(context, '^[^\n]*', ''))
 $$;
 
--- What the start of a command needs: its tables locked, that and prepare(), a note, or nothing.
+-- Whether a command may have to wait for other nodes before it runs. DROP INDEX CONCURRENTLY fails after any write, and
+-- so after a note.
+CREATE OR REPLACE FUNCTION healer_ddl.may_need_locks(tag text, context text) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+	RETURN tag ~ '^(CREATE|ALTER|DROP) (?!PUBLICATION|SUBSCRIPTION)' AND healer_ddl.all_write()
+		AND NOT healer_ddl.plainly_temporary(tag, context)
+		AND NOT (tag = 'DROP INDEX' AND healer_ddl.text_around(context) COLLATE "C" ~* '\mconcurrently\M');
+END $$;
+
+-- What else the start of a command needs: prepare(), a note, or nothing.
 CREATE OR REPLACE FUNCTION healer_ddl.work_at_start(tag text, context text) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
-	IF tag ~ '^(CREATE (TABLE|INDEX)|DROP TABLE|(ALTER|DROP) (TYPE|DOMAIN|SCHEMA))$' THEN
-		RETURN CASE WHEN healer_ddl.all_write() AND NOT healer_ddl.plainly_temporary(tag, context) THEN 'lock' END;
-	ELSIF tag = 'CREATE TABLE AS' AND healer_ddl.all_temporary(context) AND strpos(context, E'\nSQL function') = 0
+	IF tag = 'CREATE TABLE AS' AND healer_ddl.all_temporary(context) AND strpos(context, E'\nSQL function') = 0
 		AND healer_ddl.text_around(context) COLLATE "C" ~* '\mcreate\M'
 	THEN
 		RETURN NULL;
@@ -65,6 +72,7 @@ DECLARE
 	role text := caller ->> 'role';
 	context text;
 	work text;
+	locks boolean;
 	s healer_ddl.statement;
 BEGIN
 	IF healer_ddl.is_restoring(caller) THEN
@@ -72,21 +80,22 @@ BEGIN
 	END IF;
 	GET DIAGNOSTICS context = PG_CONTEXT;
 	work := healer_ddl.work_at_start(TG_TAG, context);
-	IF work IS NULL THEN
+	locks := healer_ddl.may_need_locks(TG_TAG, context);
+	IF work IS NULL AND NOT locks THEN
 		RETURN;
 	ELSIF NOT healer_ddl.attend(caller) THEN
 		PERFORM healer_ddl.descend(1) WHERE healer_ddl.nests(TG_TAG) AND healer_ddl.depth() > 0;
 		RETURN;
 	ELSIF TG_TAG = 'DROP OWNED' THEN
 		PERFORM healer_ddl.note('guest', healer_ddl.is_guest(role)::text);
-		RETURN;
 	ELSIF work = 'note' THEN
 		PERFORM healer_ddl.note('oid', healer_ddl.next_oid()::text);
-		RETURN;
 	END IF;
-	s := healer_ddl.running_statement(TG_TAG, false);
-	IF healer_ddl.takes_locks(role) AND healer_ddl.may_become(role) THEN
-		PERFORM healer_ddl.lock_for(s, strpos(context, E'\n') > 0);
+	IF locks OR work = 'prepare' THEN
+		s := healer_ddl.running_statement(TG_TAG, false);
+	END IF;
+	IF locks AND NOT healer_ddl.opts_out(role) THEN
+		PERFORM healer_ddl.lock_before(s, strpos(context, E'\n') > 0);
 	END IF;
 	PERFORM healer_ddl.note(healer_ddl.start_note(context), healer_ddl.prepare(s, TG_TAG)::text) WHERE work = 'prepare';
 	PERFORM healer_ddl.descend(1) WHERE healer_ddl.nests(TG_TAG);
@@ -166,6 +175,7 @@ BEGIN
 	PERFORM healer_ddl.replicate(oid) FROM pg_class
 	WHERE NEW.work = 'detached' AND oid = NEW.object AND NOT healer_ddl.stays(tableoid, oid, 0);
 	PERFORM healer_ddl.check_lock() WHERE NEW.work = 'lock';
+	PERFORM healer_ddl.announce() WHERE NEW.work = 'announce';
 	PERFORM healer_ddl.end_own(muted);
 	RETURN NULL;
 END $$;

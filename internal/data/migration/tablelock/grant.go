@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -30,6 +31,9 @@ func (m *migration) grant(ctx context.Context, requested []table) error {
 		m.say("mixed")
 		return nil
 	}
+	if requested[0].Turn {
+		return m.awaitTwins(ctx)
+	}
 	tables, err := withParts(ctx, m.origin.session, requested)
 	if err != nil {
 		return err
@@ -40,6 +44,7 @@ func (m *migration) grant(ctx context.Context, requested []table) error {
 	}
 	tables = slices.DeleteFunc(tables, m.holds)
 	m.say("slow " + m.origin.name)
+	m.steers = true
 	for turn := firstTurn; ; {
 		began := time.Now()
 		if err := m.takeTurn(ctx, tables, turn); !errors.Is(err, errAgain) {
@@ -96,6 +101,9 @@ func (m *migration) takeTurn(ctx context.Context, tables []table, limit time.Dur
 	}
 	m.room -= len(gated)
 	m.say("held")
+	if m.build != nil {
+		m.say(fmt.Sprint("held ", m.build.PID)) // by that its last transaction finds this one
+	}
 	if len(gated) < len(tables) {
 		m.say("part")
 	}

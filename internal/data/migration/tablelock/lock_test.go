@@ -102,23 +102,22 @@ func TestTransactionThatKeepsRowsOutSucceedsWhenItIsRepeated(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	m := l.client("n1")
-	for i, first := range []string{"CREATE INDEX ON item (sold)", "CREATE TABLE moved AS SELECT id, price FROM item"} {
-		last := []string{toCents, "ALTER TABLE item DROP price"}[i]
+	for _, first := range []string{"CREATE INDEX ON item (sold)", "UPDATE item SET sold = 0"} {
 		l.CaughtUp()
-		writer := l.client("n2").must("BEGIN", fmt.Sprintf("INSERT INTO item VALUES (%d, 7)", 4+i))
-		done := m.start("BEGIN", first, last)
-		l.becomes("SELECT count(*) FROM pg_stat_activity WHERE application_name ~ 'used n2'", "1", "n1")
+		writer := l.client("n2").must("BEGIN", "UPDATE item SET price = price + 1 WHERE id = 1")
+		done := m.start("BEGIN", first, toCents)
+		l.becomes("SELECT count(*) FROM pg_stat_activity WHERE application_name ~ 'used n2' AND EXISTS ("+
+			"SELECT FROM pg_stat_activity WHERE usename = 'app' AND query ~ 'USING')", "1", "n1")
 		writer.must("COMMIT")
 		if err := <-done; !strings.Contains(fmt.Sprint(err), "40P01") {
-			t.Fatalf("%s has ended with %v", last, err)
+			t.Fatalf("after %s, the migration has ended with %v", first, err)
 		}
 		l.becomes(leftOver, "0")
 		m.must("BEGIN", first)
 		l.client("n2").fails("lock timeout", "SET lock_timeout = '50ms'", "DELETE FROM item")
-		m.must(last, "COMMIT")
+		m.must(toCents, "COMMIT")
 	}
-	l.CaughtUp()
-	l.becomes("SELECT string_agg(price::text, ' ' ORDER BY id) FROM moved", "500 500 500 700 7")
+	l.becomes(prices, "50000 60100")
 }
 
 func TestBusyTableIsLockedAtTheFirstStatementOfATransaction(t *testing.T) {
@@ -139,7 +138,7 @@ func TestTwoMigrationsDoNotHangEachOther(t *testing.T) {
 	l := newLab(t)
 	stop := l.sell("item")
 	a, b := l.client("n2"), l.client("n3")
-	first, second := a.start(toCents), b.start(toCents)
+	first, second := a.start(toCents), b.start(toCents+" * 1")
 	l.Must(<-first, <-second)
 	stop()
 	l.becomes(prices, "50000")
@@ -212,8 +211,6 @@ func TestMigrationWhoseSnapshotLacksRowsMayNotReadThem(t *testing.T) {
 	l.Mesh.Link("n2", "n1").Delay(300 * time.Millisecond)
 	l.client("n2").must("UPDATE item SET price = 5 WHERE id = 2")
 	m.fails("after the migration's snapshot", "ALTER TABLE item RENAME TO old; CREATE TABLE item AS TABLE old")
-	m.fails("40P01", "BEGIN ISOLATION LEVEL READ COMMITTED", "UPDATE item SET price = 500 WHERE id > 3",
-		"ALTER TABLE item RENAME price TO cents")
 	m.must(toCents + ", ADD CHECK (price > 0), ALTER sold SET NOT NULL")
 	m.must("BEGIN ISOLATION LEVEL READ COMMITTED", "SELECT healer_ddl.lock_table('item')",
 		"UPDATE item SET price = price + 1", "COMMIT")

@@ -11,6 +11,7 @@ import (
 
 	"healer/internal/concurrent/parallel"
 	"healer/postgres"
+	"healer/topology"
 )
 
 const (
@@ -36,6 +37,8 @@ type migration struct {
 	calls sync.WaitGroup
 	// room is the number of gates that each node can still take.
 	room int
+	// steers is set once the nodes have to be read. Most migrations only take their turn, and are spared that.
+	steers bool
 	// lost has the nodes on which a sealed gate has opened.
 	lost []string
 
@@ -44,7 +47,10 @@ type migration struct {
 		Name, Status string
 		Attempt      int64
 		Tables       []table
+		Build        *build
 	}
+	// build is that of the last request.
+	build *build
 	// request is the latest one, with its answer, in the words of healer_ddl.explain_answer.
 	request  int64
 	answer   string
@@ -67,9 +73,20 @@ func (m *migration) run(ctx context.Context, origin string) error {
 	if !errors.Is(err, errEnded) {
 		return err
 	}
+	if !m.steers {
+		return nil
+	}
+	committed := m.asked.Status == "committed"
+	var end topology.LSN
+	if committed && m.build != nil {
+		end, err = m.awaitBuilt(ctx)
+		if err != nil {
+			return err
+		}
+	}
 	m.drop(m.origin)
-	if m.asked.Status == "committed" {
-		m.awaitApplied(ctx)
+	if committed {
+		m.awaitApplied(ctx, end)
 	}
 	m.open(func(*gate) bool { return true })
 	return m.steer(ctx)
@@ -98,12 +115,13 @@ func (m *migration) serve(ctx context.Context) error {
 	}
 	m.request = all[next].Request
 	requested := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.Request != m.request })
+	m.build = m.asked.Build
 	err := m.grant(ctx, requested)
 	if !errors.Is(err, errWithdrawn) {
 		return err
 	}
 	m.say("noted")
-	if requested[0].Optional {
+	if requested[0].Optional || requested[0].Turn {
 		return nil
 	}
 	return m.origin.ask(ctx, nil, "SELECT healer_ddl.note_contention($1, $2)", m.asked.Attempt, array(idsOf(all)))
@@ -137,6 +155,9 @@ func (m *migration) look(ctx context.Context) error {
 	}
 	if m.asked.Status != "in progress" {
 		return errEnded
+	}
+	if !m.steers {
+		return nil
 	}
 	m.open(func(g *gate) bool { return !m.wants(g.Request) })
 	return m.steer(ctx)
@@ -187,7 +208,8 @@ func (m *migration) drop(n *node) {
 }
 
 // awaitApplied keeps each node closed until it has applied the migration. If the origin is lost, a recovery brings that.
-func (m *migration) awaitApplied(ctx context.Context) {
+// Unless end is 0, no node is kept waiting once it has the origin's transactions up to there.
+func (m *migration) awaitApplied(ctx context.Context, end topology.LSN) {
 	committed := time.Now()
 	moved := committed
 	for len(m.nodes) > 0 && time.Since(moved) < arriveWithin {
@@ -196,9 +218,14 @@ func (m *migration) awaitApplied(ctx context.Context) {
 		}
 		_ = m.steer(ctx) // the origin is not among the nodes
 		for _, n := range m.nodes {
-			if !slices.ContainsFunc(n.gates, func(g *gate) bool { return !g.ended.Load() }) {
+			switch link := m.link(m.origin.name, n.name); {
+			case !slices.ContainsFunc(n.gates, func(g *gate) bool { return !g.ended.Load() }):
 				m.drop(n)
-			} else if slices.Contains(n.state.Working, m.link(m.origin.name, n.name)) {
+			case end != 0 && n.state.Progress[link] > end:
+				for _, g := range n.gates {
+					g.unwanted = true
+				}
+			case slices.Contains(n.state.Working, link):
 				moved = time.Now()
 			}
 		}

@@ -18,6 +18,8 @@ type table struct {
 	Request int64
 	// Readable is set if readers need not wait, and Optional if the migration can do without the lock.
 	Readable, Optional bool
+	// Turn is set if the request is for no table, but to wait for the migration's twins.
+	Turn bool
 
 	// Name is the one from before the migration.
 	Name string

@@ -11,6 +11,8 @@ import (
 	"healer/topology"
 )
 
+const passesSQL = "SELECT to_jsonb(healer_ddl.send_passes())"
+
 // turn is one attempt to lock tables on the same nodes.
 type turn struct {
 	*migration
@@ -60,7 +62,7 @@ func (t turn) drain(ctx context.Context) error {
 	nodes := append([]*node{t.origin}, t.peers...)
 	ends := make([]topology.LSN, len(nodes))
 	err := parallel.Each(nodes, func(i int, n *node) error {
-		return n.ask(ctx, &ends[i], "SELECT to_jsonb(healer_ddl.send_passes())")
+		return n.ask(ctx, &ends[i], passesSQL)
 	})
 	if err != nil {
 		t.Log.Warn("cannot drain the links for a migration", "error", err)

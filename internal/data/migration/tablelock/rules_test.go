@@ -1,0 +1,141 @@
+package tablelock_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"healer/internal/data/migration/journal/journaltest"
+	"healer/internal/lab/localpg/pgtest"
+)
+
+func TestUnforeseenStatementLocksWhatPostgreSQLHasLocked(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	m := l.client("n1").must(`CREATE FUNCTION fair(int) RETURNS bool RETURN $1 > 0;
+		ALTER TABLE item ADD CHECK (fair(price))`)
+	for _, sql := range []string{"DROP FUNCTION fair CASCADE", "CREATE RULE r AS ON DELETE TO item DO INSTEAD NOTHING"} {
+		l.becomes(leftOver, "0")
+		m.must("BEGIN", sql)
+		l.client("n2").fails("lock timeout", "SET lock_timeout = '50ms'", "UPDATE item SET sold = 1")
+		l.client("n2").must("UPDATE other SET sold = 1")
+		m.must("COMMIT")
+	}
+	l.CaughtUp()
+	journaltest.Alike(l.Lab, "n1")
+}
+
+func TestUnchangedMigrationsPassBesideWriters(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	l.Mesh.Link("n2", "n1").Delay(100 * time.Millisecond)
+	stop := l.sell("item")
+	m := l.client("n1").must("CREATE UNIQUE INDEX i ON item (id)", "DROP INDEX i; CREATE UNIQUE INDEX i ON item (id, price)")
+	m.must("BEGIN", "UPDATE item SET price = 0 WHERE id < 0", toCents, "COMMIT", "DROP INDEX CONCURRENTLY i")
+	stop()
+	l.becomes(prices, "500")
+}
+
+func TestInstancesMigrateOnce(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	l.Mesh.Link("n2", "n3").Delay(200 * time.Millisecond)
+	const history = "SELECT count(*) FROM other WHERE id > 3"
+	for i, migration := range []string{
+		"CREATE TABLE IF NOT EXISTS fresh (id int); UPDATE item SET price = price * 100",
+		toCents,
+	} {
+		var ends []<-chan error
+		tools := []*client{l.client("n3"), l.client("n2"), l.client("n1")}
+		for _, tool := range tools {
+			ends = append(ends, tool.start("SELECT pg_advisory_lock(42)",
+				fmt.Sprintf("BEGIN; %s; INSERT INTO other VALUES (%d); COMMIT", migration, 4+i), "SELECT pg_advisory_unlock(42)"))
+		}
+		passed := 0
+		for at, end := range ends {
+			err := <-end
+			if err == nil {
+				passed++
+				continue
+			}
+			if !strings.Contains(err.Error(), "40001") {
+				t.Fatal(err)
+			}
+			tools[at].must(fmt.Sprintf("DO 'BEGIN ASSERT (%s) = %d; END'", history, i+1), "SELECT pg_advisory_unlock(42)")
+		}
+		if passed != 1 {
+			t.Fatalf("%s has passed %d times", migration, passed)
+		}
+		l.CaughtUp()
+	}
+	l.becomes(prices, "50000")
+	l.becomes(leftOver, "0")
+
+	l.Log("without a twin, a harmless migration needs no link")
+	l.Mesh.Link("n2", "n1").Cut()
+	l.client("n1").must("SELECT pg_advisory_lock(42)", "CREATE TABLE alone (id int)")
+}
+
+func TestWhatCannotBeLockedIsRefused(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	l.Everywhere(`DO $$ DECLARE s name; BEGIN FOR s IN SELECT subname FROM pg_subscription LOOP
+		EXECUTE format('ALTER SUBSCRIPTION %I SET (password_required = false); ALTER SUBSCRIPTION %1$I OWNER TO app', s);
+		END LOOP; END $$`)
+	_, err := l.mesh.Connect(l.Context())
+	l.Must(err)
+	m := l.login("n1", "postgres")
+	m.fails("55000) The owner of the subscriptions cannot SET ROLE to postgres", toCents)
+	m.fails("55000", "CREATE RULE r AS ON DELETE TO item DO INSTEAD NOTHING")
+	m.must("CREATE INDEX ON item (sold)", "BEGIN", "SET LOCAL healer.record_ddl = off", toCents, "ROLLBACK")
+	m.must("SET ROLE app", toCents)
+	l.becomes(prices, "500")
+}
+
+func TestConcurrentUniqueIndexMeetsEveryRow(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	const build = "CREATE UNIQUE INDEX CONCURRENTLY one ON item ((id % 10))"
+	m := l.client("n1")
+	early := l.client("n2").must("BEGIN", "INSERT INTO item VALUES (11)")
+	done := m.start(build)
+	l.becomes("SELECT count(*) FROM pg_stat_activity WHERE application_name ~ 'used n2'", "1", "n1")
+	early.must("COMMIT")
+	if err := <-done; !strings.Contains(fmt.Sprint(err), "23505") {
+		t.Fatalf("the build has ended with %v", err)
+	}
+	l.client("n2").must("SET lock_timeout = '20s'", "DELETE FROM item WHERE id = 11")
+	m.must("DROP INDEX one")
+	l.becomes(leftOver, "0")
+
+	reader := l.client("n1").must("BEGIN ISOLATION LEVEL REPEATABLE READ", "TABLE other")
+	done = m.start(build)
+	l.becomes("SELECT phase FROM pg_stat_progress_create_index", "waiting for old snapshots", "n1")
+	late := l.client("n3").start("INSERT INTO item VALUES (12)")
+	l.becomes(waiters, "1", "n3")
+	l.client("n1").must("INSERT INTO item VALUES (4)")
+	reader.must("COMMIT")
+	l.Must(<-done)
+	if err := <-late; !strings.Contains(fmt.Sprint(err), "23505") {
+		t.Errorf("the duplicate has got %v", err)
+	}
+	l.becomes("SELECT count(*) FROM item", "4")
+	l.becomes(applyErrors, "0")
+	l.becomes(leftOver, "0")
+}
+
+func TestNewTablesHaveNoLateRows(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	l.client("n1").must(`CREATE TABLE a (id int PRIMARY KEY, n int); ALTER TABLE a ALTER n TYPE text USING -n;
+		ALTER TABLE a DROP n; CREATE TABLE b (); DROP TABLE b`)
+	l.CaughtUp()
+	l.becomes(leftOver, "0")
+}
