@@ -117,7 +117,8 @@ func prove(ctx context.Context, wire Wire, b Bend) (string, error) {
 // refuses waits until the port refuses connections: a process that is just being started
 // has the port too, and the kernel still accepts connections for it.
 func refuses(ctx context.Context, wire Wire) error {
-	ctx, cancel := context.WithTimeout(ctx, cutProbe)
+	const startOfProcess = 5 * time.Second // on a busy machine
+	ctx, cancel := context.WithTimeout(ctx, startOfProcess)
 	defer cancel()
 	return await(ctx, func() error {
 		took, err := wire.Probe(ctx, cutProbe)
