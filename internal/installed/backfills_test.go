@@ -89,3 +89,25 @@ func TestBackfillKeepsTheUpdateOfAThirdNode(t *testing.T) {
 	l.becomes("n2", "SELECT note IS NULL FROM account", "false")
 	l.expect("n2", "SELECT balance FROM account", "2")
 }
+
+func TestBackfillKeepsWhatAClientHasSet(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := ordered(t)
+	l.migrate("INSERT INTO account VALUES (1, 5), (2, 5), (3, 5)", "ALTER TABLE account ADD cents int",
+		"UPDATE account SET cents = 500 WHERE id = 1")
+	const cents = "SELECT string_agg(cents::text, ' ' ORDER BY id) FROM account"
+	batch := l.session("n1", "app").PgConn()
+	l.Must(batch.Exec(t.Context(), "BEGIN; UPDATE account SET cents = balance * 100").Close())
+	l.run("n2", "app", "UPDATE account SET balance = 7, cents = 700 WHERE id = 1", "UPDATE account SET cents = 800 WHERE id = 2")
+	l.becomes("n3", cents, "700 800")
+	l.Must(batch.Exec(t.Context(), "COMMIT").Close())
+	l.delivered()
+	for _, node := range l.Mesh.Names() {
+		l.expect(node, cents, "700 800 500")
+	}
+
+	l.Log("one that replaces values does so everywhere")
+	l.migrate("UPDATE account SET cents = NULL WHERE id = 1", "UPDATE account SET cents = coalesce(cents + 1, 0)")
+	l.expect("n2", cents, "0 801 501")
+}
