@@ -7,18 +7,18 @@ LANGUAGE plpgsql AS $$
 BEGIN
 	RETURN QUERY WITH l AS MATERIALIZED (SELECT * FROM pg_locks
 		WHERE locktype IN ('advisory', 'transactionid') AND granted OR healer_ddl.backs_request(relation, mode))
-	SELECT x.transactionid, x.virtualtransaction, x.pid, bool_or(held.mode <> 'RowShareLock')
+	SELECT x.transactionid, x.virtualtransaction, x.pid, bool_or(held.mode <> 'ShareLock')
 	FROM l x JOIN l flag USING (virtualtransaction)
 	JOIN l held ON (held.virtualtransaction, held.database) = (x.virtualtransaction, flag.database)
 	WHERE healer_ddl.is_flag(flag.objid, 'requester') AND flag.classid::text = x.transactionid::text
 		AND flag.database = (SELECT oid FROM pg_database WHERE datname = current_database())
 		AND CASE WHEN held.relation IS NOT NULL
-			THEN held.mode = 'RowShareLock' OR healer_ddl.is_replicated(held.relation) END
+			THEN held.mode = 'ShareLock' OR healer_ddl.is_replicated(held.relation) END
 	GROUP BY x.transactionid, x.virtualtransaction, x.pid;
 END $$;
 
 CREATE OR REPLACE FUNCTION healer_ddl.backs_request(rel oid, mode text) RETURNS boolean LANGUAGE sql STABLE AS $$
-	SELECT mode = CASE rel WHEN 'healer_ddl.recent'::regclass THEN 'RowShareLock' ELSE 'ShareUpdateExclusiveLock' END
+	SELECT mode = CASE rel WHEN 'healer_ddl.turn'::regclass THEN 'ShareLock' ELSE 'ShareUpdateExclusiveLock' END
 $$;
 
 -- Lists them for the session that wake_agents() terminates, and keeps that out of the server's log.
@@ -57,11 +57,12 @@ BEGIN
 		WHERE granted AND virtualtransaction = (SELECT owner FROM healer_ddl.requesters() WHERE id = migration))
 	SELECT jsonb_build_object('name', healer_ddl.migration_name(migration),
 		'attempt', (SELECT min(classid::bigint) FROM l WHERE healer_ddl.is_flag(objid, 'attempt')),
+		'login', (SELECT pg_get_userbyid(usesysid) FROM l, pg_stat_get_activity(l.pid) WHERE l.pid > 0 LIMIT 1),
 		'build', (SELECT jsonb_build_object('pid', a.pid, 'began', query_start)
 			FROM l, pg_stat_get_activity(l.pid) a WHERE healer_ddl.is_flag(objid, 'builds') LIMIT 1),
 		'tables', jsonb_agg(
 			jsonb_build_object('id', classid::bigint, 'request', key & ~3, 'readable', key & 1 > 0,
-				'optional', key & 2 > 0, 'turn', classid = 'healer_ddl.recent'::regclass)
+				'optional', key & 2 > 0, 'turn', classid = 'healer_ddl.turn'::regclass)
 			ORDER BY key))
 	INTO asked FROM l WHERE key & ~3 IN (SELECT key FROM l WHERE classid = 0)
 		AND classid IN (SELECT relation FROM l WHERE healer_ddl.backs_request(relation, mode));

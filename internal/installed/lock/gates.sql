@@ -239,13 +239,10 @@ END $$;
 -- Whether the lock rules out late rows for the statement that this node has just run. A table that this
 -- transaction has made has none either. had is as for mark_late().
 CREATE OR REPLACE FUNCTION healer_ddl.was_closed(r jsonb, had oid[]) RETURNS boolean LANGUAGE sql AS $$
-	SELECT coalesce(
-			healer_ddl.noted('closed')::oid[] || healer_ddl.noted('made')::oid[] @> array_remove(
-				ARRAY(
-					SELECT healer_ddl.tree(to_regclass(r ->> 'table'))
-					UNION SELECT id FROM unnest(had) id WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = id)),
-				NULL),
-			false)
-		AND NOT EXISTS (
+	SELECT tables <> '{}' AND healer_ddl.noted('made')::oid[] @> tables IS TRUE
+		OR closed IS NOT NULL AND closed || healer_ddl.noted('made')::oid[] @> tables AND NOT EXISTS (
 			SELECT FROM pg_replication_origin WHERE starts_with(roname, format('healer:fence:%s:', current_database())))
+	FROM CAST(healer_ddl.noted('closed') AS oid[]) closed, array_remove(ARRAY(
+		SELECT healer_ddl.tree(to_regclass(r ->> 'table'))
+		UNION SELECT id FROM unnest(had) id WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = id)), NULL) tables
 $$;

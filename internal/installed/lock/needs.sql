@@ -17,7 +17,8 @@ BEGIN
 	ELSIF words ~ '^create (unlogged )?(table|index)\M' THEN
 		SELECT 'share', true INTO mode, harmless;
 	ELSIF actions IS NULL THEN
-		harmless := words ~ '^(comment|grant|revoke|refresh|select|with|alter (sequence|index|.* (add value|owner to))'
+		harmless := words ~ '^(comment|grant|revoke|refresh|reindex|select|with|\w+ (publication|subscription)'
+			'|alter (sequence|index|.* (add value|owner to))'
 			'|create (or replace )?(function|procedure|view|materialized|type|domain|sequence|schema|extension))\M';
 		mode := CASE WHEN NOT harmless THEN 'exclusive' END;
 	ELSE
@@ -26,7 +27,7 @@ BEGIN
 			actions := regexp_replace(actions, '\([^()]*\)', ' ', 'g');
 		END LOOP;
 		SELECT min(CASE WHEN action ~ '^add (constraint \S+ )?foreign key\M' THEN 'share' ELSE 'exclusive' END),
-			bool_and(action ~ '^(owner to|replica identity full|add)\M'
+			bool_and(action ~ '^(owner to|replica identity full|(en|dis)able trigger all|add)\M'
 				AND action !~ '\m(not null|check|unique|key|references|exclude|generated)\M'
 					'|^add (column )?(if not exists )?(?!column )\S+ (small|big)?serial\d?\M'
 				AND NOT (strpos(action, ' default') > 0 AND healer_ddl.may_vary(s))) IS NOT FALSE
@@ -69,7 +70,8 @@ BEGIN
 		RETURN QUERY SELECT c.oid FROM healer_ddl.resolve(name, author) id LEFT JOIN pg_index ON indexrelid = id
 		JOIN pg_class c ON c.oid = coalesce(indrelid, id) JOIN pg_namespace n ON n.oid = relnamespace
 		WHERE CASE kind WHEN 'references' THEN has_any_column_privilege(role, c.oid, 'REFERENCES')
-			ELSE pg_has_role(role, relowner, 'USAGE') OR pg_has_role(role, nspowner, 'USAGE') END;
+			ELSE pg_has_role(role, relowner, 'USAGE') OR pg_has_role(role, nspowner, 'USAGE') END
+			AND (indrelid IS NULL OR NOT healer_ddl.stays(c.tableoid, id, 0));
 	END IF;
 END $$;
 
@@ -106,12 +108,15 @@ CREATE OR REPLACE FUNCTION healer_ddl.needs_of(s healer_ddl.statement, author js
 RETURNS TABLE (rel oid, mode text, needed boolean) LANGUAGE plpgsql AS $$
 DECLARE
 	effect record := healer_ddl.effect_of(s);
+	member text[] := parse_ident(
+		healer_ddl.name_after(s.code, '^\w+ (?:or replace )?(?:trigger|policy)\M ?(?:if exists\M ?)?'), false);
 BEGIN
 	IF effect.mode IS NULL OR s.code ~* '\m(repack_trigger|index_\d+)\M' AND healer_ddl.is_repacking('{repack}') THEN
 		RETURN;
 	END IF;
 	RETURN QUERY WITH named AS MATERIALIZED (
-			SELECT * FROM healer_ddl.named_tables(s, author) t WHERE NOT healer_ddl.switches_local(s, t.rel)),
+			SELECT * FROM healer_ddl.named_tables(s, author) t WHERE NOT healer_ddl.switches_local(s, t.rel)
+				AND NOT healer_ddl.is_local(parse_ident(t.rel::regclass::text) || member)),
 		tables(id, mode) AS (
 			SELECT t.rel, CASE WHEN parent THEN 'share' ELSE effect.mode END FROM named t
 			UNION SELECT healer_ddl.linked_tables(t.rel, s.code), effect.mode FROM named t

@@ -116,7 +116,7 @@ RETURNS text[] LANGUAGE plpgsql SET client_min_messages = error AS $$
 DECLARE
 	request integer;
 	ids oid[] := ARRAY(SELECT jsonb_object_keys(needs));
-	turn boolean := ids = ARRAY['healer_ddl.recent'::regclass::oid];
+	turn boolean := ids = ARRAY['healer_ddl.turn'::regclass::oid];
 	began timestamptz := clock_timestamp();
 	looked timestamptz := began;
 	woken timestamptz := '-infinity';
@@ -127,7 +127,7 @@ DECLARE
 	used_at timestamptz;
 BEGIN
 	PERFORM healer_ddl.lock_here(unnest(ids),
-		CASE WHEN turn THEN 'LOCK %s IN ROW SHARE MODE' ELSE 'LOCK ONLY %s IN SHARE UPDATE EXCLUSIVE MODE' END);
+		CASE WHEN turn THEN 'LOCK %s IN SHARE MODE' ELSE 'LOCK ONLY %s IN SHARE UPDATE EXCLUSIVE MODE' END);
 	IF NOT turn AND healer_ddl.keeps_snapshot() AND healer_ddl.noted('overtaken')::oid[] @> ids IS NOT TRUE THEN
 		-- so no row arrives unnoticed
 		PERFORM healer_ddl.lock_here(key::oid, CASE value WHEN 'share' THEN 'LOCK %s IN SHARE MODE' ELSE 'LOCK %s' END)
@@ -200,7 +200,7 @@ BEGIN
 				PERFORM pg_sleep(0.3);
 				EXIT WHEN (healer_ddl.agent_answer()).words[2] = 'noted';
 			END LOOP;
-			EXIT WHEN healer_ddl.in_the_way(needs ? 'healer_ddl.recent'::regclass::oid::text);
+			EXIT WHEN healer_ddl.in_the_way(needs ? 'healer_ddl.turn'::regclass::oid::text);
 		END IF;
 		EXIT WHEN clock_timestamp() > deadline;
 	END LOOP;
@@ -229,7 +229,8 @@ BEGIN
 			PERFORM healer_ddl.note('tables', (had || ARRAY(SELECT jsonb_object_keys(needs)))::text);
 			PERFORM healer_ddl.emit(jsonb_build_object(
 				'kind', 'columns', 'migration', healer_ddl.migration_name(pg_current_xact_id()::xid)))
-			WHERE healer_ddl.noted('builds') IS NULL;
+			-- that would open the gates of a concurrent build
+			WHERE words[3] IS DISTINCT FROM pg_backend_pid()::text;
 		ELSIF optional THEN
 			PERFORM healer_ddl.note('tried', (tried || ARRAY(SELECT jsonb_object_keys(needs)))::text);
 			RETURN;

@@ -89,12 +89,19 @@ DECLARE
 	first boolean := healer_ddl.noted('attempt') IS NULL;
 	goes_on boolean := nested OR statement_timestamp() <> transaction_timestamp();
 	statements healer_ddl.statement[] := ARRAY[s];
+	-- whether the statement is about tables that no other node writes
+	private boolean;
 	foreseen jsonb;
 	needed boolean;
 	again jsonb;
 BEGIN
-	IF able AND first AND s.sql IS NOT NULL THEN
-		PERFORM healer_ddl.note('attempt', (hashtext(concat(author -> 'role', s.sql)) & 2147483647)::text);
+	SELECT NOT bool_or(healer_ddl.has_other_writers(rel)) INTO private
+	FROM healer_ddl.named_tables(s, author) WHERE NOT parent;
+	private := private OR s.code ~* '^create (or replace |global |local )*temp';
+	PERFORM healer_ddl.note('private', CASE WHEN private THEN 'on' END);
+	IF able AND first AND s.sql IS NOT NULL AND private IS NOT TRUE THEN
+		PERFORM healer_ddl.note('attempt',
+			(hashtext(concat(author -> 'role', author #> '{settings,search_path}', s.sql)) & 2147483647)::text);
 		PERFORM healer_ddl.take_turn(s);
 		SELECT jsonb_object_agg(rel, 'exclusive') INTO again
 		FROM healer_ddl.contended(healer_ddl.noted('attempt'), author ->> 'role') rel
@@ -107,13 +114,8 @@ BEGIN
 	-- the stronger mode comes last
 	SELECT jsonb_object_agg(rel, mode ORDER BY mode DESC), bool_or(n.needed) INTO foreseen, needed
 	FROM unnest(statements) one, healer_ddl.needs_of(one, author) n WHERE healer_ddl.has_other_writers(rel);
-	PERFORM healer_ddl.note('private', (
-		SELECT 'on' FROM healer_ddl.named_tables(s, author) WHERE NOT parent
-		HAVING NOT bool_or(healer_ddl.has_other_writers(rel))));
 	IF needed OR again IS NOT NULL THEN
-		IF s.code ~* '^create unique index concurrently\M' THEN
-			PERFORM healer_ddl.note('builds', 'on'), healer_ddl.raise_flag('builds', pg_backend_pid());
-		END IF;
+		PERFORM healer_ddl.raise_flag('builds', 0) WHERE s.code ~* '^create unique index concurrently\M';
 		PERFORM healer_ddl.protect(
 			coalesce(jsonb_object_agg(rel, mode), '{}') || coalesce(again, '{}') || coalesce(foreseen, '{}'))
 		FROM healer_ddl.blocked() WHERE healer_ddl.has_other_writers(rel);

@@ -6,3 +6,6 @@ CREATE UNLOGGED SEQUENCE IF NOT EXISTS healer_ddl.woken MINVALUE 0;
 
 -- Which transaction has last failed after it had written rows: see note_failed_write().
 CREATE UNLOGGED SEQUENCE IF NOT EXISTS healer_ddl.failed_write MINVALUE -9223372036854775808;
+
+-- It has no rows. Its lock backs a request for the turn, in a mode that takes privileges whatever the statement.
+CREATE UNLOGGED TABLE IF NOT EXISTS healer_ddl.turn ();

@@ -45,6 +45,7 @@ type migration struct {
 	// asked is the result of healer_ddl.answer_migration.
 	asked struct {
 		Name, Status string
+		Login        string
 		Attempt      int64
 		Tables       []table
 		Build        *build

@@ -48,6 +48,7 @@ func TestInstancesMigrateOnce(t *testing.T) {
 	for i, migration := range []string{
 		"CREATE TABLE IF NOT EXISTS fresh (id int); UPDATE item SET price = price * 100",
 		toCents,
+		"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; CREATE TABLE IF NOT EXISTS kept (id int)",
 	} {
 		var ends []<-chan error
 		tools := []*client{l.client("n3"), l.client("n2"), l.client("n1")}
@@ -78,6 +79,15 @@ func TestInstancesMigrateOnce(t *testing.T) {
 	l.Log("without a twin, a harmless migration needs no link")
 	l.Mesh.Link("n2", "n1").Cut()
 	l.client("n1").must("SELECT pg_advisory_lock(42)", "CREATE TABLE alone (id int)")
+
+	l.Log("temporary tables and other tenants' schemas make no twins")
+	l.Must(l.Mesh.Heal())
+	l.client("n1").must("CREATE SCHEMA n2; CREATE SCHEMA n3")
+	l.CaughtUp()
+	for _, node := range []string{"n2", "n3"} {
+		l.client(node).must("SELECT pg_advisory_lock(7); SET lock_timeout = '5s'; SET search_path = "+node, "BEGIN",
+			"CREATE TEMP TABLE t (n int); CREATE INDEX ON t (n)", "CREATE TYPE mood AS ENUM ()")
+	}
 }
 
 func TestWhatCannotBeLockedIsRefused(t *testing.T) {
@@ -92,6 +102,7 @@ func TestWhatCannotBeLockedIsRefused(t *testing.T) {
 	m := l.login("n1", "postgres")
 	m.fails("55000) The owner of the subscriptions cannot SET ROLE to postgres", toCents)
 	m.fails("55000", "CREATE RULE r AS ON DELETE TO item DO INSTEAD NOTHING")
+	m.must("REINDEX TABLE item", "ALTER TABLE item DISABLE TRIGGER ALL", "ALTER TABLE item ENABLE TRIGGER ALL")
 	m.must("CREATE INDEX ON item (sold)", "BEGIN", "SET LOCAL healer.record_ddl = off", toCents, "ROLLBACK")
 	m.must("SET ROLE app", toCents)
 	l.becomes(prices, "500")

@@ -48,7 +48,7 @@ func (m *migration) twins(ctx context.Context, names []string) []string {
 		if m.nodes[name] == nil {
 			return nil
 		}
-		return m.nodes[name].ask(ctx, &twins[i], "SELECT healer_ddl.twin($1)", m.asked.Attempt)
+		return m.nodes[name].ask(ctx, &twins[i], "SELECT healer_ddl.twin($1, $2)", m.asked.Attempt, m.asked.Login)
 	})
 	if err := errors.Join(errs...); err != nil {
 		m.Log.Debug("cannot look for a migration's twins on all nodes", "error", err)
@@ -64,7 +64,7 @@ func (m *migration) awaitArrival(ctx context.Context) error {
 		err = turn{migration: m, peers: peers}.drain(ctx)
 	}
 	if err == nil {
-		m.say("held")
+		m.say("held ran")
 	}
 	return err
 }
