@@ -29,6 +29,6 @@ func (m *migration) awaitBuilt(ctx context.Context) (end topology.LSN, _ error) 
 			return 0, err
 		}
 	}
-	err := m.origin.ask(ctx, &end, passesSQL)
+	err := m.origin.ask(ctx, &end, drainSQL)
 	return end, err
 }

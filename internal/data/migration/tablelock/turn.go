@@ -11,7 +11,8 @@ import (
 	"healer/topology"
 )
 
-const passesSQL = "SELECT to_jsonb(healer_ddl.send_passes())"
+// drainSQL commits a record, and selects an LSN that a node has reached once it has all earlier commits.
+const drainSQL = "SELECT to_jsonb(healer_ddl.send_passes())"
 
 // turn is one attempt to lock tables on the same nodes.
 type turn struct {
@@ -62,7 +63,7 @@ func (t turn) drain(ctx context.Context) error {
 	nodes := append([]*node{t.origin}, t.peers...)
 	ends := make([]topology.LSN, len(nodes))
 	err := parallel.Each(nodes, func(i int, n *node) error {
-		return n.ask(ctx, &ends[i], passesSQL)
+		return n.ask(ctx, &ends[i], drainSQL)
 	})
 	if err != nil {
 		t.Log.Warn("cannot drain the links for a migration", "error", err)
