@@ -12,10 +12,11 @@ import (
 	"healer/internal/lab/localpg/pgtest"
 )
 
-// People run psql -c "$(healer grants)". The rest of Linux's limit is for the grants that a configuration file adds.
+// People run psql -c "$(healer grants)". The rest of Linux's 128 KiB is for the grants that a configuration file adds,
+// which take under 2 KiB.
 func TestGrantsFitIntoOneArgument(t *testing.T) {
 	t.Parallel()
-	const most = 120 << 10
+	const most = 124 << 10
 	var out strings.Builder
 	cmd := App{}.grantsCommand()
 	cmd.SetOut(&out)

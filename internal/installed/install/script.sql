@@ -61,7 +61,7 @@ END LOOP;
 -- A replacement cannot change the type of a result.
 IF intact = '{}' THEN
 	DROP FUNCTION IF EXISTS healer_ddl.appliers, healer_ddl.requesters, healer_ddl.note, healer_ddl.descend,
-		healer_ddl.end_filling, healer_ddl.note_filling;
+		healer_ddl.end_filling, healer_ddl.note_filling, healer_ddl.needs_of;
 END IF;
 
 {{.Functions}}

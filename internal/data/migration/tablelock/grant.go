@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"healer/internal/concurrent/parallel"
+	"healer/topology"
 )
 
 // firstTurn is how long clients are held up at first for a lock that is not granted. Then they go on for a moment,
@@ -111,10 +112,12 @@ func (m *migration) takeTurn(ctx context.Context, tables []table, limit time.Dur
 }
 
 // link returns the replication origin under which a node applies the transactions of another; "" if there is none.
-func (m *migration) link(from, to string) string {
+func (m *migration) link(from, to string) string { return m.subscription(from, to).Origin }
+
+func (m *migration) subscription(from, to string) topology.Subscription {
 	n, _ := m.Observation().Node(to)
 	sub, _ := n.From(from)
-	return sub.Origin
+	return sub
 }
 
 // absent reports whether a node is not waited for.

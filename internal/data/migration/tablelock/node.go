@@ -33,6 +33,8 @@ type nodeState struct {
 	// Progress is by replication origin, and Working has those under which a transaction is being applied.
 	Progress map[string]topology.LSN
 	Working  []string
+	// Decoded is by slot, and says how far its walsender has read.
+	Decoded map[string]topology.LSN
 	// Gates is by process ID.
 	Gates map[uint32]struct {
 		Closed bool
