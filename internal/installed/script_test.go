@@ -14,7 +14,7 @@ func TestVersionRisesWithTheCode(t *testing.T) {
 	digests := map[int]string{
 		3: "2c76b9a63623",
 		4: "b4bf884faf4d",
-		5: "2bcff9f3d76f",
+		5: "514cdea5bbb4",
 	}
 	digest := fmt.Sprintf("%.6x", sha256.Sum256([]byte(bare(template()))))
 	if digests[Version] != digest {

@@ -109,8 +109,8 @@ BEGIN
 			SELECT FROM pg_replication_origin
 			WHERE starts_with(roname, format('healer:link:%s:', current_database()))
 				AND roname ~ ':(duplicate_key|schema_mismatch):[^:]*$'),
-		'decoded', (SELECT jsonb_object_agg(slot_name, sent_lsn)
-			FROM pg_replication_slots JOIN pg_stat_get_wal_senders() ON pid = active_pid WHERE sent_lsn IS NOT NULL),
+		'decoding', ARRAY(SELECT slot_name FROM pg_replication_slots JOIN pg_stat_get_activity(NULL) ON pid = active_pid
+			WHERE coalesce(wait_event_type, 'IO') IN ('IO', 'LWLock')),
 		'progress', (
 			SELECT jsonb_object_agg(external_id, remote_lsn)
 			FROM pg_replication_origin_status

@@ -33,8 +33,8 @@ type nodeState struct {
 	// Progress is by replication origin, and Working has those under which a transaction is being applied.
 	Progress map[string]topology.LSN
 	Working  []string
-	// Decoded is by slot, and says how far its walsender has read.
-	Decoded map[string]topology.LSN
+	// Decoding has the slots whose walsenders are at work.
+	Decoding []string
 	// Gates is by process ID.
 	Gates map[uint32]struct {
 		Closed bool

@@ -69,7 +69,7 @@ func (t turn) drain(ctx context.Context) error {
 		t.Log.Warn("cannot drain the links for a migration", "error", err)
 		return errAgain
 	}
-	var last, lastDecoded topology.LSN
+	var last topology.LSN
 	return t.await(ctx, func() string {
 		for i, from := range nodes {
 			for _, to := range nodes {
@@ -79,14 +79,12 @@ func (t turn) drain(ctx context.Context) error {
 					continue
 				}
 				// Nothing arrives while a walsender reads a large transaction.
-				decoded := from.state.Decoded[t.subscription(from.name, to.name).Slot]
-				reading := decoded != lastDecoded && decoded < ends[i]
+				reading := slices.Contains(from.state.Decoding, t.subscription(from.name, to.name).Slot)
 				word := "link"
 				if progress != last || reading || slices.Contains(to.state.Working, link) {
 					word = "busy"
 				}
 				last = progress
-				lastDecoded = decoded
 				return fmt.Sprint(word, " ", from.name, " ", to.name)
 			}
 		}
