@@ -80,6 +80,9 @@ func (c *cluster) handOver(from, to string) {
 	c.Helper()
 	c.Eventually("the switchover is not refused, as it may be on a crowded machine", func() error {
 		_, err := api.PostSwitchover(c.Context(), api.NewClient(nil), c.api(from), apiToken, api.SwitchoverRequest{Node: to})
+		if err != nil && strings.Contains(err.Error(), to+" is the elected primary") {
+			return nil // an earlier request has had its effect after all
+		}
 		return err
 	})
 }
