@@ -99,7 +99,8 @@ CREATE OR REPLACE FUNCTION healer_ddl.linked_tables(rel oid, code text) RETURNS 
 	SELECT CASE rel WHEN conrelid THEN confrelid ELSE conrelid END FROM pg_constraint
 	JOIN pg_attribute ON attrelid = rel AND attnum = ANY (CASE rel WHEN conrelid THEN conkey ELSE confkey END)
 	WHERE contype = 'f' AND conparentid = 0 AND rel IN (conrelid, confrelid) AND code ~* '\m(type|drop)\M'
-		AND (code ~* '^drop' OR ARRAY[lower(attname), lower(conname)] && regexp_split_to_array(lower(code), '\W+'))
+		AND (code ~* '^drop (table|schema|type|domain)\M'
+			OR ARRAY[lower(attname), lower(conname)] && regexp_split_to_array(lower(code), '\W+'))
 $$;
 
 -- The tables that a statement will block. needed is false where it is harmless, as it is on a table that no other node

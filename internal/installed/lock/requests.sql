@@ -6,8 +6,7 @@
 --   the flag "builds" asks to keep the tables locked beyond the commit, until the statement has ended.
 
 CREATE OR REPLACE FUNCTION healer_ddl.takes_locks(role text) RETURNS boolean LANGUAGE sql STABLE AS $$
-	SELECT healer_ddl.all_write() AND healer_ddl.active() AND NOT healer_ddl.withheld()
-		AND NOT healer_ddl.opts_out(role)
+	SELECT healer_ddl.all_write() AND healer_ddl.active() AND NOT healer_ddl.opts_out(role)
 $$;
 
 -- How the other nodes call a transaction of this one. It fits into an application_name.
@@ -110,8 +109,8 @@ BEGIN
 END $$;
 
 -- Makes a request, and returns the last answer. Unless that is "held" or "part", the request is withdrawn. The word is
--- "yield" if the session is in_the_way(). If patient is set, the time in which a node catches up does not count.
-CREATE OR REPLACE FUNCTION healer_ddl.request_lock(needs jsonb, optional boolean, deadline timestamptz, patient boolean)
+-- "yield" if the session is in_the_way(). Time that the mesh itself takes moves the deadline, up to grace from now.
+CREATE OR REPLACE FUNCTION healer_ddl.request_lock(needs jsonb, optional boolean, deadline timestamptz, grace interval)
 RETURNS text[] LANGUAGE plpgsql SET client_min_messages = error AS $$
 DECLARE
 	request integer;
@@ -146,8 +145,10 @@ BEGIN
 			words := CASE WHEN NOT healer_ddl.wake_agents() THEN '{0,none}'::text[] END;
 		ELSIF words IS NOT NULL AND NOT (turn AND words[2] = 'slow') AND healer_ddl.in_the_way(turn) THEN
 			words := '{0,yield}';
-		ELSIF words[2] = 'busy' AND patient THEN
-			deadline := least(deadline + (clock_timestamp() - looked), began + '1 hour');
+		ELSIF deadline < began + (CASE coalesce(words[2], 'slow')
+			WHEN 'busy' THEN grace WHEN 'slow' THEN least(grace, '15 s') END)
+		THEN
+			deadline := deadline + (clock_timestamp() - looked);
 		END IF;
 		looked := clock_timestamp();
 		IF words[2] = 'used' THEN
@@ -167,13 +168,15 @@ END $$;
 -- Repeats a request for as long as it helps to step back, and returns the last answer.
 CREATE OR REPLACE FUNCTION healer_ddl.await_lock(needs jsonb, optional boolean) RETURNS text[] LANGUAGE plpgsql AS $$
 DECLARE
-	timeout interval := CASE WHEN optional THEN '0' ELSE nullif(current_setting('lock_timeout')::interval, '0') END;
+	timeout interval := nullif(current_setting('lock_timeout')::interval, '0');
 	-- With a lock it waits less, because clients and recoveries wait too. Its next attempt asks for all tables at once.
 	holds boolean := EXISTS (
 		SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock' AND needs ? relation::text);
 	granted boolean := healer_ddl.noted('agent') IS NOT NULL;
 	patience interval := least(coalesce(timeout, '30 s'), CASE WHEN holds OR granted THEN interval '5 s' END);
-	deadline timestamptz := clock_timestamp() + greatest(patience, '2 s');
+	deadline timestamptz := clock_timestamp() + greatest(CASE WHEN NOT optional THEN patience END, '2 s');
+	-- A lock_timeout is meant for other transactions. One server would not have to wait for its agents and links.
+	grace interval := CASE WHEN holds OR granted THEN '5 s' WHEN optional OR timeout > '0' THEN '15 s' ELSE '1 h' END;
 	rival text;
 	words text[];
 BEGIN
@@ -183,7 +186,7 @@ BEGIN
 		PERFORM pg_stat_clear_snapshot();
 		SELECT migration INTO rival FROM healer_ddl.gates() WHERE needs ? rel::text;
 		IF NOT FOUND THEN
-			words := healer_ddl.request_lock(needs, optional, deadline, timeout IS NULL AND NOT granted);
+			words := healer_ddl.request_lock(needs, optional, deadline, grace);
 		ELSE
 			words := ARRAY['0', 'rival', split_part(rival, ' ', 3)];
 			EXIT WHEN healer_ddl.outranks_this_node(rival) AND granted;

@@ -57,9 +57,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.can_protect(role text) RETURNS boolean LAN
 $$;
 
 -- Locks tables for the running statement, or refuses it. needs has the mode for each OID.
-CREATE OR REPLACE FUNCTION healer_ddl.protect(needs jsonb) RETURNS void LANGUAGE plpgsql STRICT AS $$
-DECLARE
-	role text := healer_ddl.client_role();
+CREATE OR REPLACE FUNCTION healer_ddl.protect(needs jsonb, role text) RETURNS void LANGUAGE plpgsql STRICT AS $$
 BEGIN
 	IF healer_ddl.can_protect(role) THEN
 		PERFORM healer_ddl.lock_tables(needs, false);
@@ -117,7 +115,8 @@ BEGIN
 	IF needed OR again IS NOT NULL THEN
 		PERFORM healer_ddl.raise_flag('builds', 0) WHERE s.code ~* '^create unique index concurrently\M';
 		PERFORM healer_ddl.protect(
-			coalesce(jsonb_object_agg(rel, mode), '{}') || coalesce(again, '{}') || coalesce(foreseen, '{}'))
+			coalesce(jsonb_object_agg(rel, mode), '{}') || coalesce(again, '{}') || coalesce(foreseen, '{}'),
+			author ->> 'role')
 		FROM healer_ddl.blocked() WHERE healer_ddl.has_other_writers(rel);
 	ELSIF able AND goes_on THEN
 		PERFORM healer_ddl.lock_tables(foreseen, true);
@@ -132,34 +131,45 @@ BEGIN
 	IF NOT healer_ddl.all_write() OR healer_ddl.opts_out(healer_ddl.client_role()) THEN
 		RETURN;
 	ELSIF healer_ddl.noted('private') IS NULL AND (healer_ddl.effect_of(s)).harmless IS NOT TRUE THEN
-		PERFORM healer_ddl.protect(jsonb_object_agg(rel, mode))
+		PERFORM healer_ddl.protect(jsonb_object_agg(rel, mode), healer_ddl.client_role())
 		FROM healer_ddl.blocked() WHERE healer_ddl.has_other_writers(rel);
 	END IF;
 	PERFORM healer_ddl.note('private', NULL), healer_ddl.announce_at_commit();
 END $$;
 
--- A transaction that has written rows before its DDL can fail because rows in flight wait for those. Its next attempt
--- is known by the text of its first UPDATE or DELETE, and locks each table before it writes there.
+-- Whether the session has asked to lock each table before it updates or deletes there.
+CREATE OR REPLACE FUNCTION healer_ddl.locks_writes() RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+DECLARE
+	setting text := nullif(current_setting('healer.lock_writes', true), '');
+BEGIN
+	IF NOT pg_input_is_valid(setting, 'boolean') THEN
+		RAISE invalid_parameter_value USING MESSAGE = format('healer.lock_writes is %L, but must be on or off', setting);
+	END IF;
+	RETURN setting::boolean IS TRUE;
+END $$;
+
+-- Locks a table before its owner's UPDATE or DELETE, if the session has asked for that. So it does for a transaction
+-- that has failed because rows in flight waited for its own: the next attempt is known by its first such statement.
 CREATE OR REPLACE FUNCTION healer_ddl.lock_before_write(rel oid) RETURNS void LANGUAGE plpgsql SET jit = off AS $$
 DECLARE
 	role text := healer_ddl.outer_role();
 	failed bigint := pg_sequence_last_value('healer_ddl.failed_write');
+	again boolean := healer_ddl.noted('first write') IS NOT NULL;
 	attempt text;
 BEGIN
-	IF NOT healer_ddl.takes_locks(role) OR NOT healer_ddl.may_become(role) OR healer_ddl.depth() > 0
+	IF NOT healer_ddl.takes_locks(role) OR healer_ddl.depth() > 0
 		OR NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND pg_has_role(role, relowner, 'USAGE'))
 	THEN
 		RETURN;
-	ELSIF healer_ddl.noted('first write') IS NULL THEN
-		IF failed >> 32 IS DISTINCT FROM hashtext(current_query()) THEN
-			RETURN;
-		END IF;
+	ELSIF NOT again AND failed >> 32 = hashtext(current_query()) AND healer_ddl.can_protect(role) THEN
 		-- should that text be an application's too, it costs only one lock
 		PERFORM setval('healer_ddl.failed_write', 0);
 		PERFORM healer_ddl.note('first write', (failed >> 32)::text), set_config('healer_ddl.write', 'again', true);
 		attempt := failed & 2147483647;
+	ELSIF NOT again AND NOT healer_ddl.locks_writes() THEN
+		RETURN;
 	END IF;
-	PERFORM healer_ddl.lock_tables(jsonb_object_agg(id, 'exclusive'), false)
+	PERFORM healer_ddl.protect(jsonb_object_agg(id, 'exclusive'), role)
 	FROM (SELECT rel UNION SELECT healer_ddl.contended(attempt, role)) t(id) WHERE healer_ddl.has_other_writers(id);
 END $$;
 
@@ -185,7 +195,8 @@ BEGIN
 			DETAIL = 'The snapshot of this transaction lacks the rows that are written until it has the lock.';
 	END IF;
 	PERFORM healer_ddl.lock_tables(jsonb_build_object(rel::oid, 'exclusive'), false) FROM pg_class
-	WHERE oid = rel AND healer_ddl.takes_locks(pg_get_userbyid(relowner)) AND healer_ddl.has_other_writers(rel);
+	WHERE oid = rel AND healer_ddl.takes_locks(pg_get_userbyid(relowner)) AND healer_ddl.has_other_writers(rel)
+		AND NOT healer_ddl.withheld();
 END $$;
 
 -- LOCK TABLE on all nodes, for a migration that uses a table before its first DDL. It has the caller's rights.

@@ -76,6 +76,7 @@ BEGIN
 	IF coalesce(nullif(current_setting('healer_ddl.write', true), ''),
 		set_config('healer_ddl.write', hashtext(current_query())::text, true))
 		IN ('again', (pg_sequence_last_value('healer_ddl.failed_write') >> 32)::text)
+		OR current_setting('healer.lock_writes', true) <> ''
 	THEN
 		PERFORM healer_ddl.lock_before_write(TG_RELID);
 	END IF;

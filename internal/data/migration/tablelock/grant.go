@@ -33,7 +33,7 @@ func (m *migration) grant(ctx context.Context, requested []table) error {
 		return nil
 	}
 	if requested[0].Turn {
-		return m.awaitTwins(ctx)
+		return m.grantTurn(ctx)
 	}
 	tables, err := withParts(ctx, m.origin.session, requested)
 	if err != nil {
@@ -173,6 +173,7 @@ func (m *migration) join(ctx context.Context, names []string) (answer string) {
 	})
 	for i, name := range names {
 		if errs[i] != nil {
+			m.steers = true // to learn whether it is fenced
 			answer = "down " + name
 			continue
 		}

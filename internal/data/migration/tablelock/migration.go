@@ -182,7 +182,6 @@ func (m *migration) steer(ctx context.Context) error {
 	nodes := slices.Collect(maps.Values(m.nodes))
 	for i, err := range parallel.Errors(nodes, func(_ int, n *node) error { return n.steer(ctx, m.asked.Name) }) {
 		n := nodes[i]
-		const undefinedFunction = "42883"
 		switch {
 		case n == m.origin && err != nil:
 			return err

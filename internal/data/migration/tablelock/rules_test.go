@@ -39,6 +39,46 @@ func TestUnchangedMigrationsPassBesideWriters(t *testing.T) {
 	l.becomes(prices, "500")
 }
 
+func TestSessionLocksWhatItWrites(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	const convert = "UPDATE item SET price = price * 100"
+	m := l.client("n1").must("GRANT ALL ON item TO reader", "SET healer.lock_writes = on")
+	writer := l.client("n2").must("BEGIN", "UPDATE item SET price = 6 WHERE id = 1")
+	done := m.start("BEGIN", convert)
+	l.becomes("SELECT count(*) FROM pg_stat_activity WHERE application_name ~ 'used n2'", "1", "n1")
+	writer.must("COMMIT")
+	l.Must(<-done)
+	l.client("n3").fails("lock timeout", "SET lock_timeout = '50ms'", "DELETE FROM item")
+	m.must("COMMIT")
+	l.becomes(prices, "500 600")
+	l.becomes(leftOver, "0")
+
+	l.Log("only an owner's setting counts, and only if it is on")
+	for role, value := range map[string]string{"reader": "on", "app": "off"} {
+		c := l.login("n1", role).must("SET healer.lock_writes = "+value, "BEGIN", convert)
+		l.client("n3").must("SET lock_timeout = '5s'", "UPDATE item SET sold = 1 WHERE id < 0")
+		c.must("ROLLBACK")
+	}
+	m.fails("healer.lock_writes is 'always', but must be on or off", "SET healer.lock_writes = always", convert)
+}
+
+func TestSlowAgentDoesNotCountAgainstTheLockTimeout(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	m := l.client("n1").must("SET lock_timeout = '1s'")
+	// The agent cannot ask n2 for twins while this lock lasts, which is longer than the least patience of two seconds.
+	obstacle := l.login("n2", "postgres").must("BEGIN", "LOCK healer_ddl.recent")
+	done := m.start("SELECT pg_advisory_lock(42)", toCents)
+	l.becomes(`SELECT count(*) FROM pg_stat_activity
+		WHERE usename = 'app' AND state = 'active' AND query_start < clock_timestamp() - interval '3 s'`, "1", "n1")
+	obstacle.must("COMMIT")
+	l.Must(<-done)
+	l.becomes(prices, "500")
+}
+
 func TestInstancesMigrateOnce(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
@@ -88,6 +128,28 @@ func TestInstancesMigrateOnce(t *testing.T) {
 		l.client(node).must("SELECT pg_advisory_lock(7); SET lock_timeout = '5s'; SET search_path = "+node, "BEGIN",
 			"CREATE TEMP TABLE t (n int); CREATE INDEX ON t (n)", "CREATE TYPE mood AS ENUM ()")
 	}
+}
+
+func TestTwinMayRunOnANodeThatDoesNotAnswerUntilThatIsFenced(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	l.Must(l.Mesh.Kill(l.Context(), "n3"))
+	m := l.client("n1").must("SELECT pg_advisory_lock(42)", "SET lock_timeout = '1s'")
+	m.fails("40001) Node n3 takes no connection", "CREATE TABLE fresh (id int)")
+	l.Exec("n1", "SELECT pg_replication_origin_create('healer:fence:app:1:n3:1:1')")
+	m.must("RESET lock_timeout", "CREATE TABLE fresh (id int)")
+}
+
+func TestDroppingAnIndexSparesTheTablesOfForeignKeys(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	m := l.client("n1").must("ALTER TABLE item ADD FOREIGN KEY (id) REFERENCES other; CREATE INDEX i ON item (sold)")
+	l.becomes(leftOver, "0")
+	m.must("BEGIN", "DROP INDEX i")
+	l.client("n2").fails("lock timeout", "SET lock_timeout = '50ms'", "UPDATE item SET sold = 1")
+	l.client("n2").must("SET lock_timeout = '5s'", "UPDATE other SET sold = 1")
 }
 
 func TestWhatCannotBeLockedIsRefused(t *testing.T) {

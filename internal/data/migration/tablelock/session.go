@@ -15,6 +15,9 @@ import (
 // answerWithin limits a login and a short statement.
 const answerWithin = 5 * time.Second
 
+// undefinedFunction is the SQLSTATE from a node that has the SQL of an earlier release.
+const undefinedFunction = "42883"
+
 // session is a connection outside the pool, whose connections may all be waiting at a gate.
 type session struct {
 	server *postgres.Server

@@ -3,68 +3,66 @@ package tablelock
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 
 	"healer/internal/concurrent/parallel"
+	"healer/postgres"
 )
 
-// awaitTwins answers a request for the turn, once no other node runs the same migration, and one that it has run has
-// arrived. Each twin shows itself before it looks for the others, so of two at least one sees the other. A node that
-// does not answer is passed over, so that a harmless migration needs no working links.
-func (m *migration) awaitTwins(ctx context.Context) error {
+// grantTurn answers a request for the turn.
+func (m *migration) grantTurn(ctx context.Context) error {
 	m.say("slow " + m.origin.name)
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(m.Servers)), func(name string) bool { return name == m.origin.name })
-	m.join(ctx, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return m.nodes[name] != nil }))
 	for {
-		twins := m.twins(ctx, names)
-		running := slices.Index(twins, "running")
-		switch {
-		case running >= 0 && names[running] < m.origin.name:
-			m.say("rival " + names[running]) // the migration steps back, and asks again
-		case running >= 0:
-			m.say("twin " + names[running])
-		case slices.Contains(twins, "ran"):
-			if err := m.awaitArrival(ctx); !errors.Is(err, errAgain) {
-				return err
-			}
-		default:
-			m.say("held")
-			return nil
-		}
-		if err := m.look(ctx); err != nil {
+		if err := m.awaitTwins(ctx); !errors.Is(err, errAgain) {
 			return err
 		}
-		if !m.wants(m.request) {
-			return errWithdrawn
-		}
 	}
 }
 
-// twins returns the result of healer_ddl.twin for each of the nodes; "" if it has none, or cannot tell.
-func (m *migration) twins(ctx context.Context, names []string) []string {
-	twins := make([]string, len(names))
-	errs := parallel.Errors(names, func(i int, name string) error {
-		if m.nodes[name] == nil {
-			return nil
-		}
-		return m.nodes[name].ask(ctx, &twins[i], "SELECT healer_ddl.twin($1, $2)", m.asked.Attempt, m.asked.Login)
-	})
-	if err := errors.Join(errs...); err != nil {
-		m.Log.Debug("cannot look for a migration's twins on all nodes", "error", err)
-	}
-	return twins
-}
-
-// awaitArrival grants the turn when the links are drained.
-func (m *migration) awaitArrival(ctx context.Context) error {
-	m.steers = true
+// awaitTwins waits until no other node runs the same migration, and one that it has run has arrived. Each twin shows
+// itself before it looks for the others, so of two at least one sees the other. Without a twin no link has to work.
+func (m *migration) awaitTwins(ctx context.Context) error {
 	peers, err := m.gather(ctx)
-	if err == nil {
-		err = turn{migration: m, peers: peers}.drain(ctx)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		m.say("held ran")
+	t := turn{migration: m, peers: peers}
+	twins := make([]string, len(peers))
+	err = t.await(ctx, func() string { return t.findTwins(ctx, twins) })
+	if err != nil {
+		return err
 	}
-	return err
+	if !slices.Contains(twins, "ran") {
+		m.say("held")
+		return nil
+	}
+	m.steers = true
+	if err := t.drain(ctx); err != nil {
+		return err
+	}
+	m.say("held ran")
+	return nil
+}
+
+// findTwins reads the result of healer_ddl.twin for each peer, and says why the migration has to wait.
+func (t turn) findTwins(ctx context.Context, twins []string) (obstacle string) {
+	clear(twins)
+	errs := parallel.Errors(t.peers, func(i int, n *node) error {
+		return n.ask(ctx, &twins[i], "SELECT healer_ddl.twin($1, $2)", t.asked.Attempt, t.asked.Login)
+	})
+	for i, n := range t.peers {
+		switch {
+		case postgres.Is(errs[i], undefinedFunction):
+			// The triggers of an earlier release take no turns.
+		case errs[i] != nil:
+			t.Log.Debug("cannot look for a migration's twins", "node", n.name, "error", errs[i])
+			t.drop(n)
+			return "down " + n.name
+		case twins[i] == "running" && n.name < t.origin.name:
+			return "rival " + n.name // the migration steps back, and asks again
+		case twins[i] == "running":
+			return "twin " + n.name
+		}
+	}
+	return ""
 }
