@@ -157,9 +157,13 @@ DECLARE
 	again boolean := healer_ddl.noted('first write') IS NOT NULL;
 	attempt text;
 BEGIN
-	IF NOT healer_ddl.takes_locks(role) OR healer_ddl.depth() > 0
-		OR NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND pg_has_role(role, relowner, 'USAGE'))
-	THEN
+	IF NOT healer_ddl.takes_locks(role) OR healer_ddl.depth() > 0 THEN
+		RETURN;
+	ELSIF NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND pg_has_role(role, relowner, 'USAGE')) THEN
+		IF healer_ddl.locks_writes() AND healer_ddl.has_other_writers(rel) THEN
+			RAISE insufficient_privilege USING MESSAGE = format('must be owner of table %s', rel::regclass),
+				HINT = 'Only its owner can lock it on all nodes. Use that role, or SET healer.lock_writes = off.';
+		END IF;
 		RETURN;
 	ELSIF NOT again AND failed >> 32 = hashtext(current_query()) AND healer_ddl.can_protect(role) THEN
 		-- should that text be an application's too, it costs only one lock

@@ -55,12 +55,10 @@ func TestSessionLocksWhatItWrites(t *testing.T) {
 	l.becomes(prices, "500 600")
 	l.becomes(leftOver, "0")
 
-	l.Log("only an owner's setting counts, and only if it is on")
-	for role, value := range map[string]string{"reader": "on", "app": "off"} {
-		c := l.login("n1", role).must("SET healer.lock_writes = "+value, "BEGIN", convert)
-		l.client("n3").must("SET lock_timeout = '5s'", "UPDATE item SET sold = 1 WHERE id < 0")
-		c.must("ROLLBACK")
-	}
+	l.login("n1", "reader").fails("42501", "SET healer.lock_writes = on", convert)
+	m.must("SET healer.lock_writes = off", "BEGIN", convert)
+	l.client("n3").must("SET lock_timeout = '5s'", "UPDATE item SET sold = 1 WHERE id < 0")
+	m.must("ROLLBACK")
 	m.fails("healer.lock_writes is 'always', but must be on or off", "SET healer.lock_writes = always", convert)
 }
 
