@@ -22,8 +22,20 @@ func newQueueing(t *testing.T, extension string) *lab {
 			CREATE TABLE regional (k int PRIMARY KEY, v text);
 			CREATE TABLE gone (k int PRIMARY KEY); CREATE TABLE sums (k int PRIMARY KEY, n int NOT NULL)`},
 	})
+	l.publish()
+	file, err := os.ReadFile(l.file)
+	l.Must(err)
+	l.Must(os.WriteFile(l.file, append(file, "profile: hands_off\n"...), 0o600))
+	l.script(`INSERT INTO kv SELECT k, 'a', 'b', k, '1970-01-01 09:00' FROM generate_series(1, 2) k`, "n1")
+	l.CaughtUp()
+	return l
+}
+
+// publish gives the nodes of pglogical or Spock the publications that their agents would.
+func (l *lab) publish() {
+	l.Helper()
 	l.withEngine(func(e *engine.Engine, node string) {
-		_, err := e.EnsurePublication(t.Context(), node)
+		_, err := e.EnsurePublication(l.Context(), node)
 		l.Must(err)
 	})
 	l.Eventually("the source's slot is younger than its publications", func() error {
@@ -36,12 +48,6 @@ func newQueueing(t *testing.T, extension string) *lab {
 		}
 		return nil
 	})
-	file, err := os.ReadFile(l.file)
-	l.Must(err)
-	l.Must(os.WriteFile(l.file, append(file, "profile: hands_off\n"...), 0o600))
-	l.script(`INSERT INTO kv SELECT k, 'a', 'b', k, '1970-01-01 09:00' FROM generate_series(1, 2) k`, "n1")
-	l.CaughtUp()
-	return l
 }
 
 // migrate loses n1 after migrations that only n2 has received, and recovers them, with a failure half way. ddl makes

@@ -106,6 +106,11 @@ func (w *listener) Write(p []byte) (int, error) {
 
 // run runs a command with this input.
 func (l *lab) run(typed, args string) (code int, said string) {
+	return l.runUntil(l.Context(), typed, args)
+}
+
+// runUntil is run for a command that may be interrupted.
+func (l *lab) runUntil(ctx context.Context, typed, args string) (code int, said string) {
 	check := func(dsn string) (string, error) {
 		e, err := postgres.ParseEndpoint(dsn)
 		return e.String(), err
@@ -117,7 +122,7 @@ func (l *lab) run(typed, args string) (code int, said string) {
 		Commands: []*cobra.Command{recovery.SlotsCommand(check), recovery.LinkCommand(check), verify.Command(check)}, RecoveryCommands: recovery.Commands(check),
 		RepairCommands: repairs.Commands(check),
 	}
-	code = app.Run(l.Context(), append(strings.Fields(args), "--config", l.file))
+	code = app.Run(ctx, append(strings.Fields(args), "--config", l.file))
 	return code, out.said.String()
 }
 

@@ -35,9 +35,13 @@ WHERE y.oid = c.reltype AND y.xmin <> s.xmin AND pg_xact_commit_timestamp(y.xmin
 const createdAt = `EXISTS (SELECT FROM pg_attribute s WHERE s.attrelid = c.oid AND s.attnum = -1
 AND pg_xact_commit_timestamp(s.xmin) = ANY ($1::timestamptz[]))`
 
-// CreatedAt lists the tables that were created by transactions with the given commit timestamps.
-func CreatedAt(ctx context.Context, conn *pgconn.PgConn, times []string) ([]topology.TableName, error) {
-	return tablesWhere(ctx, conn, createdAt, db.TextArray(times))
+// rewrittenAt is a condition: table c has been rewritten, and had a column altered at one of the commit timestamps $1.
+const rewrittenAt = `c.relfilenode NOT IN (0, c.oid) AND EXISTS (SELECT FROM pg_attribute s WHERE s.attrelid = c.oid
+AND pg_xact_commit_timestamp(s.xmin) = ANY ($1::timestamptz[]))`
+
+// FilledAt lists the tables that transactions with the given commit timestamps have created, or may have rewritten.
+func FilledAt(ctx context.Context, conn *pgconn.PgConn, times []string) ([]topology.TableName, error) {
+	return tablesWhere(ctx, conn, "("+createdAt+" OR "+rewrittenAt+")", db.TextArray(times))
 }
 
 // ByCreation lists all tables in the order of their creation.

@@ -9,7 +9,7 @@ import (
 	"healer/internal/sql/schema"
 )
 
-func TestNewerRowThatTakesADifferenceIsTheOneToSave(t *testing.T) {
+func TestChangeThatOnlyAddsLosesNothingToSave(t *testing.T) {
 	t.Parallel()
 	table := &Table{Binding: &wal.Binding{
 		Columns: []schema.Column{{Name: "id"}, {Name: "note"}, {Name: "coins", DeltaApply: true}},
@@ -25,7 +25,7 @@ func TestNewerRowThatTakesADifferenceIsTheOneToSave(t *testing.T) {
 		{adds, "1 other 105", false},
 		{sets, "1 same 105", false},
 	} {
-		change := op{Table: table, st: &Statement{Params: c.params}, params: bytes.Fields([]byte("1 same 110 100"))}
+		change := op{Table: table, st: &Statement{Params: c.params, sums: len(c.params) == len(adds)}, params: bytes.Fields([]byte("1 same 110 100"))}
 		row := gate.Saved{Columns: []string{"id", "note", "coins"}, Values: bytes.Fields([]byte(c.row))}
 		if got := change.onlyAddsTo(row); got != c.want {
 			t.Errorf("parameters %v on the row %q: %v, want %v", c.params, c.row, got, c.want)

@@ -167,6 +167,12 @@ func (a *applier) op(c *Change, key keyset.Key, st *Statement) op {
 	if st.guarded {
 		o.params = append(o.params, nil)
 	}
+	if st.sums {
+		o.params = append(o.params, a.clashes.rivals.id(&o))
+	}
+	if st.sums && c.Kind == wal.MsgInsert {
+		o.params = append(o.params, []byte("true"))
+	}
 	return o
 }
 

@@ -92,6 +92,8 @@ type Statement struct {
 	// Up to two more parameters follow. If stamped is set: the commit timestamp on the origin. Then, if guarded is set: the
 	// xmin of a row version that may be overwritten regardless of conflicts, or NULL.
 	stamped, guarded bool
+	// sums is set if it adds to sums, and then takes the parameters of summing after those; see sums.go.
+	sums bool
 	// desc is nil until the statement is prepared in the session.
 	desc *pgconn.StatementDescription
 }
@@ -137,14 +139,6 @@ func (c *Change) Shape(buf []byte) []byte {
 	return buf
 }
 
-// adds reports whether an UPDATE applies column i of the stream as a delta (Spock's delta_apply), by adding new minus old. If
-// the old value was not logged, the column gets the new value, as in Spock (build_delta_tuple in src/spock_apply_heap.c). If
-// the existing row is newer and differs in other columns, it is kept, and the later comparison adds the difference.
-func (c *Change) adds(i int) bool {
-	return c.Kind == wal.MsgUpdate && c.Table.Columns[i].DeltaApply && i < len(c.Old) && c.Old[i].Kind == wal.DatumText &&
-		c.writes(i) && c.New[i].Kind == wal.DatumText
-}
-
 // writes reports whether the statement sets the stream's column i.
 func (c *Change) writes(i int) bool {
 	return i < len(c.New) && c.New[i].Kind != wal.DatumUnchanged && !c.Table.Columns[i].Generated
@@ -173,6 +167,14 @@ func (s *Statement) param(old bool, at int) string {
 	return "$" + strconv.Itoa(len(s.Params))
 }
 
+// permitAt is the index of the parameter with the xmin, if the statement is guarded.
+func (s *Statement) permitAt() int {
+	if s.stamped {
+		return len(s.Params) + 1
+	}
+	return len(s.Params)
+}
+
 // over returns the condition under which the change may overwrite the existing row, and notes the parameters that it needs.
 func (s *Statement) over(kind wal.MsgKind, r Rule) string {
 	n, plain := len(s.Params)+1, r.byOrigin()
@@ -196,7 +198,8 @@ func conditions(word, first string, more ...string) string {
 // insert overwrites an existing row if the rule allows it.
 func (c *Change) insert(r Rule) *Statement {
 	s := &Statement{}
-	var names, values, sets, guards []string
+	var names, values, guards []string
+	var updated []int
 	overriding := ""
 	for i, col := range c.Table.Columns {
 		if !c.writes(i) {
@@ -207,7 +210,7 @@ func (c *Change) insert(r Rule) *Statement {
 		values = append(values, s.param(false, i))
 		switch {
 		case !col.GeneratedAlways:
-			sets = append(sets, q+" = EXCLUDED."+q)
+			updated = append(updated, i)
 		case !c.Table.IsKey(i):
 			guards = append(guards, identityGuard(col.Name, "EXCLUDED."+q))
 		}
@@ -223,8 +226,8 @@ func (c *Change) insert(r Rule) *Statement {
 	action := "NOTHING"
 	// Without a replica identity, PostgreSQL refuses to update a table that publishes updates. The existing row is kept, and
 	// Verify compares it later.
-	if len(sets) > 0 && c.Table.Tab.HasReplicaIdentity {
-		action = "UPDATE SET " + strings.Join(sets, ", ") + conditions(" WHERE ", s.over(c.Kind, r), guards...)
+	if len(updated) > 0 && c.Table.Tab.HasReplicaIdentity {
+		action = conditions("", c.overwrite(s, r, updated), guards...)
 	}
 	s.sql = "INSERT INTO " + c.Table.Tab.SQL() + " AS t (" + strings.Join(names, ", ") + ")" + overriding +
 		" VALUES (" + strings.Join(values, ", ") + ")"
@@ -236,7 +239,31 @@ func (c *Change) insert(r Rule) *Statement {
 		return s
 	}
 	s.sql += " ON CONFLICT (" + strings.Join(keys, ", ") + ") DO " + action
+	if s.sums {
+		s.sql = s.summing().counted("WITH done AS (" + s.sql + " RETURNING 1)")
+	}
 	return s
+}
+
+// overwrite renders what an INSERT does to these columns of an existing row.
+func (c *Change) overwrite(s *Statement, r Rule, columns []int) string {
+	over := s.over(c.Kind, r)
+	sets := make([]string, len(columns))
+	for at, i := range columns {
+		name := c.Table.Columns[i].Name
+		value := "EXCLUDED." + schema.QuoteIdent(name)
+		switch {
+		case c.sums() && c.adds(i):
+			value = s.summing().inserted(name)
+		case c.sums():
+			value = s.summing().orKept(name, value)
+		}
+		sets[at] = schema.QuoteIdent(name) + " = " + value
+	}
+	if s.sums {
+		over = s.summing().orListed(over)
+	}
+	return "UPDATE SET " + strings.Join(sets, ", ") + " WHERE " + over
 }
 
 // update sets every column that was sent. Key columns are set only if they may have changed. Under the policy Stop, it raises an error
@@ -244,16 +271,24 @@ func (c *Change) insert(r Rule) *Statement {
 func (c *Change) update(r Rule) *Statement {
 	s := &Statement{}
 	values, numbered := c.newValues(s)
-	update := c.set(values)
-	if update == "" && !numbered {
+	if c.set(values) == "" && !numbered {
 		return s
 	}
-	where := s.target(c, r, c.onlyAdds(values))
+	where := s.target(c, r)
+	for i, col := range c.Table.Columns {
+		if value, written := values[col.Name]; written && s.sums && !c.adds(i) {
+			values[col.Name] = s.summing().orKept(col.Name, value)
+		}
+	}
+	update := c.set(values)
 	s.sql = update + " WHERE " + where
 	with := "WITH done AS (" + s.sql + " RETURNING 1)"
 	if numbered {
 		with = c.orRenumber(update, where, values)
 		s.sql = with + " SELECT FROM done"
+	}
+	if s.sums {
+		s.sql = s.summing().counted(with)
 	}
 	if r.resolution == conflict.Stop {
 		s.sql = with + " SELECT CASE WHEN count(*) = 0 THEN (" +
@@ -306,36 +341,21 @@ func (c *Change) set(values map[string]string) string {
 
 func (c *Change) delete(r Rule) *Statement {
 	s := &Statement{}
-	s.sql = "DELETE FROM " + c.Table.Tab.Only() + " AS t WHERE " + s.target(c, r, "")
+	s.sql = "DELETE FROM " + c.Table.Tab.Only() + " AS t WHERE " + s.target(c, r)
 	return s
 }
 
-// onlyAdds renders the condition that an UPDATE changes nothing in the row t but delta-apply columns, so that it is in
-// conflict with no write. It is empty for an UPDATE without such columns.
-func (c *Change) onlyAdds(values map[string]string) string {
-	var has, gets []string
-	for i, col := range c.Table.Columns {
-		if value, written := values[col.Name]; written && !c.adds(i) {
-			has = append(has, "t."+schema.QuoteIdent(col.Name))
-			gets = append(gets, value+"::"+col.Type)
-		}
-	}
-	if len(has) == len(values) {
-		return ""
-	}
-	return "ROW(" + strings.Join(has, ", ") + ")::text = ROW(" + strings.Join(gets, ", ") + ")::text"
-}
-
-// target renders the condition of an UPDATE or DELETE. harmless, unless empty, is one under which it has no conflict.
-func (s *Statement) target(c *Change, r Rule, harmless string) string {
+// target renders the condition of an UPDATE or DELETE.
+func (s *Statement) target(c *Change, r Rule) string {
 	where := strings.Join(c.where(s), " AND ")
-	switch {
-	case c.Table.Whole: // without a key, a row that another node has changed no longer matches anyway
+	if c.Table.Whole { // without a key, a row that another node has changed no longer matches anyway
 		return where
-	case harmless != "":
-		return where + " AND (" + harmless + " OR " + s.over(c.Kind, r) + ")"
 	}
-	return where + " AND " + s.over(c.Kind, r)
+	over := s.over(c.Kind, r)
+	if c.sums() {
+		over = s.summing().orListed(over)
+	}
+	return where + " AND " + over
 }
 
 // where renders the search for the row by its key, taken from the old row if there is

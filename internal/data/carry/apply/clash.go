@@ -92,6 +92,7 @@ type Clashes struct {
 	screener Screener
 	// restarts counts, by table, the passes over the gap that ended with ErrUndecided.
 	restarts map[topology.TableName]int
+	rivals   *rivals
 }
 
 // NewClashes returns the empty state for the first pass over the gap.
@@ -99,7 +100,7 @@ func NewClashes() *Clashes {
 	return &Clashes{
 		Tables: map[topology.TableName]bool{}, Decidable: map[string]bool{}, resolved: map[topology.TableName]int{},
 		Removed: func(*Change, keyset.Key) {}, Rejected: func(*Change, keyset.Key, keyset.Key, keyset.LostClash) {},
-		restarts: map[topology.TableName]int{},
+		restarts: map[topology.TableName]int{}, rivals: newRivals(),
 	}
 }
 

@@ -83,6 +83,9 @@ func (a *applier) resolveTable(ctx context.Context, b *Table, ops []*op, rows []
 	if err := a.dateRows(ctx, b, ops, rows); err != nil {
 		return err
 	}
+	for i, o := range ops {
+		a.clashes.rivals.restore(o, &rows[i])
+	}
 	if err := a.refuseSharedNumbers(ctx, b, ops, rows); err != nil {
 		return err
 	}
@@ -105,6 +108,7 @@ func (a *applier) resolveTable(ctx context.Context, b *Table, ops []*op, rows []
 			break
 		}
 		meeting, why := a.decide(o, rows[i], decisions)
+		a.clashes.rivals.meet(o, rows[i], meeting)
 		switch meeting {
 		case conflict.Yields:
 			losers = append(losers, loser{op: o, key: o.key, fate: gate.Discarded, why: why, row: rows[i]})
@@ -123,7 +127,7 @@ func (a *applier) resolveTable(ctx context.Context, b *Table, ops []*op, rows []
 	}
 	for o, xmin := range permits {
 		if o.st.guarded {
-			o.params[len(o.params)-1] = []byte(xmin)
+			o.params[o.st.permitAt()] = []byte(xmin)
 		}
 	}
 	return nil
@@ -208,10 +212,10 @@ func (a *applier) save(ctx context.Context, b *Table, all []loser) error {
 		}
 		var saved []gate.Saved
 		for i, l := range some {
-			if l.fate == gate.Discarded && l.op.onlyAddsTo(local[i]) {
-				l.fate = gate.Overwritten
-			}
 			l.op.saved = l.op.saved || l.fate == gate.Discarded
+			if l.fate == gate.Discarded && l.op.onlyAddsTo(local[i]) {
+				continue
+			}
 			if l.fate == gate.Discarded || local[i].Values != nil {
 				saved = append(saved, a.version(l, local[i], now))
 			}
@@ -277,21 +281,4 @@ func (o *op) sent() (out gate.Saved) {
 		}
 	}
 	return out
-}
-
-// onlyAddsTo is Change.onlyAdds for a row that has been read. Such a change is applied although the row is newer. The
-// row then has the change's timestamp, so that the origin's next change replaces it without a conflict.
-func (o *op) onlyAddsTo(row gate.Saved) (adds bool) {
-	sent := o.sent()
-	for _, p := range o.st.Params {
-		column := o.Table.Columns[p.At]
-		name := []string{column.Name}
-		switch {
-		case column.DeltaApply:
-			adds = adds || p.Old
-		case schema.Digest(sent.ValuesOf(name)) != schema.Digest(row.ValuesOf(name)):
-			return false
-		}
-	}
-	return adds
 }

@@ -177,7 +177,7 @@ func (w *Intact) write(ctx context.Context, changes []Change, rows *netRows) err
 		ops[i] = a.op(c, c.Key(), st)
 		if st.guarded {
 			if now := rows.find(c.Table, c.Key(), false).Now; now.Present {
-				ops[i].params[len(ops[i].params)-1] = []byte(now.Xmin)
+				ops[i].params[st.permitAt()] = []byte(now.Xmin)
 			}
 		}
 	}

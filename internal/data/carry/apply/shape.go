@@ -46,6 +46,9 @@ func (c *Change) canRun() bool {
 	if c.Raw == nil || c.Moved || c.Table.Whole || len(c.Table.Key) == 0 || schema.Temporal(c.Table.Key) {
 		return false
 	}
+	if c.Kind != wal.MsgInsert && len(c.Table.Tab.Deltas()) > 0 { // the row's commit timestamp may be too old; see sums.go
+		return false
+	}
 	switch c.Kind {
 	case wal.MsgInsert, wal.MsgDelete:
 		return true
@@ -56,7 +59,7 @@ func (c *Change) canRun() bool {
 	set := false
 	for i, col := range c.Table.Columns {
 		if c.writes(i) && !c.Table.IsKey(i) {
-			if col.GeneratedAlways || c.adds(i) {
+			if col.GeneratedAlways {
 				return false
 			}
 			set = true

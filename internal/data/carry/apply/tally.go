@@ -141,8 +141,9 @@ func (a *applier) keptRows(ctx context.Context) (map[*op]*keyset.Stamp, error) {
 			if !rows[i].Present {
 				continue
 			}
+			a.clashes.rivals.restore(o, &rows[i])
 			found[o] = &rows[i].Stamp
-			if !o.saved && rows[i].Stamp.Author != a.s.Target.Origin {
+			if !o.saved && (rows[i].Stamp.Author != a.s.Target.Origin || o.st.sums) {
 				late = append(late, loser{op: o, key: o.key, fate: gate.Discarded, why: conflict.ByPolicy})
 			}
 		}

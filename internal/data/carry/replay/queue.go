@@ -78,14 +78,15 @@ func (r *replay) learnInterim(ctx context.Context, f *relation) error {
 	return err
 }
 
-// compareCreated schedules a full comparison for the tables that queued DDL in the gap has created. The stream lacks
-// the rows that CREATE TABLE AS wrote, and those from before the source published the table.
-func (r *replay) compareCreated(ctx context.Context) error {
+// compareFilled schedules a full comparison for the tables that queued DDL in the gap has created or rewritten. The
+// stream lacks the rows that CREATE TABLE AS wrote, and those from before the source published the table. A conversion
+// also converts the rows that other nodes have written after it, and misses those that the target has written before.
+func (r *replay) compareFilled(ctx context.Context) error {
 	if len(r.queuedAt) == 0 || r.gap.Books == nil {
 		return nil
 	}
-	created, err := schema.CreatedAt(ctx, r.gap.Books.Conn, r.queuedAt)
-	for _, name := range created {
+	filled, err := schema.FilledAt(ctx, r.gap.Books.Conn, r.queuedAt)
+	for _, name := range filled {
 		if r.tables[name] {
 			r.whole[name] = true
 		}

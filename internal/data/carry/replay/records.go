@@ -150,7 +150,7 @@ func (r *replay) checkKey(f *relation, b *apply.Table) {
 // reviseKeys runs after the target has applied all schema changes. Where these have invalidated a table's touched keys, it
 // schedules a full comparison instead.
 func (r *replay) reviseKeys(ctx context.Context, s *apply.Session) error {
-	if err := r.compareCreated(ctx); err != nil {
+	if err := r.compareFilled(ctx); err != nil {
 		return err
 	}
 	if r.recorded {

@@ -65,8 +65,19 @@ func (s Situation) received(i int) (rank int) {
 	}
 	if s.Names[i] == s.Versions[i].Write().Author {
 		rank++
+		if slices.ContainsFunc(s.Versions, s.Versions[i].convertedApart) {
+			rank += 2
+		}
 	}
 	return rank
+}
+
+// convertedApart reports whether two nodes have run the same DDL of pglogical or Spock, which has rewritten the table, one
+// before and one after they stored the same write. The write has the form that its origin's table had, so only the
+// origin has converted it exactly if that was needed.
+func (v Version) convertedApart(other Version) bool {
+	return v.Upserts && v.Write() == other.Write() && v.Rewritten != other.Rewritten &&
+		v.Migrated != 0 && v.Migrated == other.Migrated
 }
 
 // claim returns the claim of a survivor's version. All versions of one write have the

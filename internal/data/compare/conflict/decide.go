@@ -227,6 +227,12 @@ func (s Situation) replaces(best, i int) Reason {
 	switch a, b := s.Versions[best], s.Versions[i]; {
 	case a.Write() != b.Write():
 		return ByPolicy
+	case a.convertedApart(b):
+		hasAllValues := !a.Partial && !b.Partial || slices.Contains(s.Sources, s.Names[best])
+		if s.Names[best] == a.Write().Author && hasAllValues {
+			return MoreComplete
+		}
+		return SameWrite
 	case s.received(best) == s.received(i), a.Rewritten != b.Rewritten && !a.Partial && !b.Partial:
 		return SameWrite
 	default:

@@ -35,6 +35,7 @@ const (
 	// NotReceived: nodes lack the row, and have not deleted it since it was written.
 	NotReceived Reason = "not_received"
 	// MoreComplete: the same write left different TOAST values on the nodes, and the winner has received the most changes.
+	// Or replicated DDL has converted it on some nodes only, and the winner is its origin.
 	MoreComplete Reason = "more_complete"
 	// UniqueValue: the version has lost a unique value to another row.
 	UniqueValue Reason = "unique_value"

@@ -34,6 +34,9 @@ type Version struct {
 	// RewrittenAt is set if the row was stored by replicated DDL that rewrote the table. It is the commit time of that
 	// transaction, which may or may not have updated the row as well.
 	RewrittenAt int64
+	// Migrated is the commit time of the table's last rewrite, or of later DDL; 0 if there was none. Nodes with the same
+	// time have run the same replicated DDL.
+	Migrated int64
 	// Log is what the node's WAL shows about the order of the row's writes; nil if it shows nothing.
 	Log *RowLog
 	// Columns is what that WAL shows about the row's columns since ColumnsSince; nil unless the table is merged by column.

@@ -129,6 +129,11 @@ func (n Node) readCatalogs(ctx context.Context, versions []*conflict.Version) (c
 }
 
 func (c catalogs) checkTimestamp(v *conflict.Version) {
+	floors := c.floors[v.Tuple.Relation]
+	last := slices.IndexFunc(floors, func(f floor) bool { return f.kind == rewrite })
+	if last >= 0 {
+		v.Migrated = floors[last].at
+	}
 	if v.Stamp.At == keyset.Unknown {
 		v.Dating = conflict.AtLatest
 		if c.first != 0 {
@@ -146,8 +151,7 @@ func (c catalogs) checkTimestamp(v *conflict.Version) {
 		v.Dating, v.Wrapped = conflict.Unconfirmed, true
 	}
 	local := v.Stamp.Author == c.node || v.Stamp.Author == ""
-	floors := c.floors[v.Tuple.Relation]
-	rewritten := slices.ContainsFunc(floors, func(f floor) bool { return f.kind == rewrite })
+	rewritten := last >= 0
 	for _, f := range floors {
 		// DDL that committed after a rewrite may have got its transaction ID before it, so for rewrites compare the times too.
 		switch below := c.age(int64(v.Tuple.XID)) >= c.age(f.xid) || f.kind == rewrite && local && v.Stamp.At <= f.at; {
