@@ -158,7 +158,7 @@ func unanswered(all []foreseen) error {
 	}
 	hint := "start the node that is down"
 	if at := slices.IndexFunc(open, func(f foreseen) bool { return f.Outcome == outcomeAsk }); at >= 0 {
-		hint = duplicate.KeepBoth + duplicate.OrChoose(open[at].Nodes[0]) + ", with --table for one table"
+		hint = duplicate.KeepBoth + duplicate.OrChoose(open[at].Nodes[0], open[at].Nodes[1]) + ", with --table for one table"
 	}
 	return codes.New("duplicate_undecided").Remedy(hint).
 		Errorf("%d unique violations between rows that different nodes wrote are still unresolved; "+

@@ -63,6 +63,9 @@ func (s *step) whyNoPrimary() (why, remedy string) {
 	case v.Stage == election.Elected && v.Why != "" && s.awaitedStore() != "" && HealingHeldUp(s.World.Orders) == "":
 		return v.Node + " is elected primary, but " + v.Why, "start " + s.awaitedStore() + ", or wait until the agents have applied " +
 			"the commits that they stored on disk; to give up those commits: " + forceCommand(v.Node)
+	case v.Stage == election.Elected && v.Why != "" && v.Served.Node == "" && len(s.World.Lost()) == 0:
+		return v.Node + " is elected as the first primary, but " + v.Why,
+			cmp.Or(HealingHeldUp(s.World.Orders), "wait, or fix the problems that healer status shows")
 	case v.Stage == election.Elected && v.Why != "":
 		return v.Node + " is elected primary, but " + v.Why,
 			cmp.Or(HealingHeldUp(s.World.Orders), "wait, or fix the problems that healer status shows") + "; if the node is waiting " +

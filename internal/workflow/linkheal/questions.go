@@ -61,6 +61,6 @@ func (r *Resolver) FirstRows(ctx context.Context, p planner.Plan) (out []topolog
 func Question(d topology.Duplicate) planner.Refusal {
 	return planner.Refusal{
 		Reason: "duplicate_undecided", Node: d.Nodes[1], Why: d.String() + "; all other rows are replicated",
-		Remedy: duplicate.KeepBoth + duplicate.OrChoose(d.Nodes[0]),
+		Remedy: duplicate.KeepBoth + duplicate.OrChoose(d.Nodes[0], d.Nodes[1]),
 	}
 }

@@ -280,7 +280,7 @@ func (l *Backlog) decideBetween(in, here conflict.Rival, what func() string) app
 		reason, hint = cmp.Or(in.Shared, here.Shared).Error(), conflict.RenumberOn(l.provider)
 	}
 	if why != conflict.Chosen {
-		hint += OrChoose(home)
+		hint += OrChoose(l.node, l.provider)
 	}
 	return apply.Decision{Stop: codes.New("duplicate_undecided").On(l.node).Remedy(hint).
 		Errorf("%s, and %s", what(), reason)}
@@ -289,9 +289,11 @@ func (l *Backlog) decideBetween(in, here conflict.Rival, what func() string) app
 // KeepBoth tells an operator how to resolve a duplicate without losing either row.
 const KeepBoth = "to keep both, give one of the rows another value on the node that wrote it"
 
-// OrChoose returns the second half of a remedy: how to choose the rows of one node instead.
-func OrChoose(node string) string {
-	return "; or choose the node whose rows to keep: healer link heal --keep " + node + " --dry-run"
+// OrChoose returns the second half of a remedy: how to choose the rows of one node instead. The links in both
+// directions meet the same duplicate, so it does not depend on the order of the nodes.
+func OrChoose(one, other string) string {
+	return fmt.Sprintf("; or choose whether to keep the rows of %s or of %s, such as: healer link heal --keep %[1]s --dry-run",
+		min(one, other), max(one, other))
 }
 
 // because explains why an operator is asked. home is the node whose row would lose.
