@@ -68,6 +68,7 @@ func (r *run) judgeWallets(ctx context.Context) {
 		r.violate("unreported", "%d rows are wrong, and no status says so", len(r.out.verdict.Wrong))
 	}
 	r.out.Violations = append(r.out.Violations, r.out.verdict.Violations...)
+	r.out.Violations = append(r.out.Violations, wallets.JudgeReads(r.out.wallets, exposed(r.line.faults()))...)
 }
 
 // lookAtWallets judges the wallets as they are now, and returns why the cluster is not at rest.

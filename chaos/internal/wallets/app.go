@@ -39,7 +39,7 @@ type App struct {
 
 // Start starts two clients on each node, which must have the rows of Stock. They write until Stop is called.
 func Start(ctx context.Context, o Options) *App {
-	a := &App{opts: o, history: History{Arrived: map[int]bool{}}}
+	a := &App{opts: o, history: History{Arrived: map[int]bool{}, Torn: map[string]int{}}}
 	a.lastID.Store(stocked) // a new wallet gets the id of its transaction
 	ctx, a.stop = context.WithCancel(ctx)
 	for i, n := range slices.Repeat(o.Nodes, 2) {
@@ -80,7 +80,7 @@ func (a *App) newTransaction(node string) Transaction {
 // transact commits the statements with a row of the ledger, and records the outcome. After an error the caller must
 // close the session.
 func (a *App) transact(ctx context.Context, conn *pgx.Conn, t Transaction, statements []string) (err error) {
-	entry := fmt.Sprintf(`insert into wallets.ledger values (%d, '%s')`, t.ID, t.Node)
+	entry := fmt.Sprintf(`insert into wallets.ledger values (%d, '%s', %d)`, t.ID, t.Node, t.weight())
 	t.Outcome, err = commit(ctx, conn, slices.Concat([]string{`begin`}, statements, []string{entry}))
 	if err != nil {
 		t.Error = err.Error()
@@ -105,6 +105,13 @@ func commit(ctx context.Context, conn *pgx.Conn, statements []string) (history.O
 		return history.Unknown, err
 	}
 	return history.Committed, nil
+}
+
+// tear records that a client has seen a ledger that does not fit the wallets.
+func (a *App) tear(node string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.history.Torn[node]++
 }
 
 // witness records that a node has these transactions of the nodes that will stay lost.

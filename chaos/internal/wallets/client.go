@@ -20,6 +20,9 @@ const (
 	pace = 200 * time.Millisecond
 	// turnLimit is how long a client waits for its server.
 	turnLimit = 10 * time.Second
+	// For each period, all clients pay into a new shared wallet, which the first on each node opens.
+	period      = 3 * time.Second
+	firstShared = 1_000_000
 )
 
 // client writes on one node whenever that lets it. It asks no agent.
@@ -58,10 +61,15 @@ func (c *client) turn(ctx context.Context) (err error) {
 		}
 	}
 	const look = `select array(select id from wallets.wallet order by id),
-		array(select id from wallets.ledger where node = any($1))`
+		array(select id from wallets.ledger where node = any($1)),
+		(select sum(id * balance) from wallets.wallet) = (select coalesce(sum(weight), 0) from wallets.ledger)`
 	var wallets, arrived []int
-	if err := c.conn.QueryRow(ctx, look, c.app.opts.Lost).Scan(&wallets, &arrived); err != nil {
+	var whole bool
+	if err := c.conn.QueryRow(ctx, look, c.app.opts.Lost).Scan(&wallets, &arrived, &whole); err != nil {
 		return err
+	}
+	if !whole {
+		c.app.tear(c.node.Name)
 	}
 	c.app.witness(c.node.Name, arrived)
 	t := c.app.newTransaction(c.node.Name)
@@ -69,13 +77,15 @@ func (c *client) turn(ctx context.Context) (err error) {
 	return c.app.transact(ctx, c.conn, t, t.statements())
 }
 
-// draw opens a new wallet, deposits or transfers.
+// draw opens a new wallet, pays into the shared one, deposits or transfers.
 func (c *client) draw(newWallet int, wallets []int) map[int]int {
 	amount := 1 + c.dice.IntN(999)
 	order := c.dice.Perm(len(wallets))
 	switch percent := c.dice.IntN(100); {
 	case percent < 3 || len(wallets) < 2:
 		return map[int]int{newWallet: amount}
+	case percent < 20:
+		return map[int]int{firstShared + int(time.Since(c.app.opts.Start)/period): amount}
 	case percent < 50:
 		return map[int]int{wallets[order[0]]: amount}
 	}
@@ -85,9 +95,10 @@ func (c *client) draw(newWallet int, wallets []int) map[int]int {
 // statements lock the wallets in order, so that clients and apply workers do not deadlock.
 func (t Transaction) statements() (all []string) {
 	for _, id := range slices.Sorted(maps.Keys(t.Amounts)) {
-		format := `update wallets.wallet set balance = balance + %d where id = %d`
-		if id == t.ID {
-			format = `insert into wallets.wallet (balance, id) values (%d, %d)`
+		format := `update wallets.wallet set balance = balance + %d, written = now() where id = %d`
+		if id == t.ID || id >= firstShared {
+			format = `insert into wallets.wallet as w (balance, id, written) values (%d, %d, now())
+				on conflict (id) do update set balance = w.balance + excluded.balance, written = excluded.written`
 		}
 		all = append(all, fmt.Sprintf(format, t.Amounts[id], id))
 	}

@@ -15,6 +15,8 @@ type History struct {
 	Transactions []Transaction `json:"transactions"`
 	// Arrived has the transactions of lost nodes that a client has seen on a survivor.
 	Arrived map[int]bool `json:"arrived"`
+	// Torn counts, by node, the snapshots in which the wallets had other amounts than the ledger.
+	Torn map[string]int `json:"torn"`
 	// Ends has the state of each survivor.
 	Ends map[string]State `json:"ends"`
 }
@@ -30,6 +32,14 @@ type Transaction struct {
 	Release string          `json:"release,omitempty"`
 	Outcome history.Outcome `json:"outcome"`
 	Error   string          `json:"error,omitempty"`
+}
+
+// weight is what the transaction adds to the sum of each wallet's id times its balance, which a transfer changes too.
+func (t Transaction) weight() (sum int) {
+	for id, amount := range t.Amounts {
+		sum += id * amount
+	}
+	return sum
 }
 
 // State is what a node has.

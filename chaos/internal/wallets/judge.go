@@ -59,6 +59,18 @@ func Judge(h History, inDoubt []string) Verdict {
 	return v
 }
 
+// JudgeReads finds the nodes whose clients have seen a row of the ledger without its amounts, or the reverse. On the
+// excused nodes Spock itself may have repeated or skipped transactions.
+func JudgeReads(h History, excused []string) (all []check.Violation) {
+	for _, node := range slices.Sorted(maps.Keys(h.Torn)) {
+		if !slices.Contains(excused, node) {
+			detail := fmt.Sprintf("%s: %d reads have seen wallets that do not fit the ledger", node, h.Torn[node])
+			all = append(all, check.Violation{Checker: "torn_read", Detail: detail})
+		}
+	}
+	return all
+}
+
 func (v *Verdict) violate(checker, node string, details []string) {
 	if len(details) == 0 {
 		return

@@ -96,3 +96,10 @@ func TestJudgeDemandsWrites(t *testing.T) {
 		t.Errorf("%+v", v)
 	}
 }
+
+func TestTornReadIsAViolationUnlessItsNodeIsExcused(t *testing.T) {
+	got := JudgeReads(History{Torn: map[string]int{"n1": 2, "n2": 1}}, []string{"n1"})
+	if len(got) != 1 || !strings.HasPrefix(got[0].Detail, "n2: 1 reads") {
+		t.Errorf("got %+v", got)
+	}
+}

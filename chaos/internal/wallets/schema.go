@@ -10,9 +10,9 @@ const stocked = 60
 func Schema() []string {
 	return []string{
 		`create schema wallets`,
-		`create table wallets.wallet (id int primary key, balance bigint not null)`,
+		`create table wallets.wallet (id int primary key, balance bigint not null, written timestamptz)`,
 		`alter table wallets.wallet alter balance set (log_old_value = true, delta_apply_function = spock.delta_apply)`,
-		`create table wallets.ledger (id int primary key, node text not null)`,
+		`create table wallets.ledger (id int primary key, node text not null, weight bigint not null)`,
 		`create table wallets.branch (id int primary key)`,
 		`alter system set spock.enable_ddl_replication = on`,
 		`alter system set spock.include_ddl_repset = on`,
