@@ -152,3 +152,21 @@ func TestSpockMigrations(t *testing.T) {
 	l.healer(0, recoverN1, ": verified after", " 0 repaired")
 	l.wantRows("kw", "(1,a,b,) (2,a,,) (3,x,,) (40,,y,) (5,,,d)")
 }
+
+func TestRowsThatAFilterKeepsOnTheirNodeStayThere(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLabWith(t, localpg.Options{
+		Schema: []string{"CREATE TABLE kv (k int PRIMARY KEY)"}, Tables: []string{"kv WHERE (k > 0)"},
+	})
+	l.publish()
+	l.lose("TRUNCATE kv", "INSERT INTO kv VALUES (1)") // all rows are compared after a TRUNCATE
+	l.script("INSERT INTO kv VALUES (-2)", "n2")
+	l.script("INSERT INTO kv VALUES (-3)", "n3")
+	l.healer(0, recoverN1, ": verified after")
+	for node, want := range map[string]string{"n2": "-2 1", "n3": "-3 1"} {
+		if got := l.Text(node, "SELECT string_agg(k::text, ' ' ORDER BY k) FROM kv"); got != want {
+			t.Errorf("%s has the rows %s, want %s", node, got, want)
+		}
+	}
+}

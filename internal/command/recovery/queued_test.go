@@ -3,6 +3,7 @@ package recovery_test
 import (
 	"errors"
 	"os"
+	"sync"
 	"testing"
 
 	"healer/internal/lab/localpg"
@@ -31,7 +32,7 @@ func newQueueing(t *testing.T, extension string) *lab {
 	return l
 }
 
-// publish gives the nodes of pglogical or Spock the publications that their agents would.
+// publish gives the nodes the publications that their agents would, where their own do not have all rows.
 func (l *lab) publish() {
 	l.Helper()
 	l.withEngine(func(e *engine.Engine, node string) {
@@ -84,7 +85,11 @@ func (l *lab) migrate(ddl, enrol func(string) string, more ...string) {
 	l.wantRows(`(SELECT k, a, c, price, date_part('epoch', at) FROM kw)`, "(1,b,X,100,0) (2,b,A,200,0) (3,last,Y,3,)")
 	l.wantRows("fresh", "(2,c) (3,n3)")
 	l.wantRows("copied", "(1,b) (2,b) (3,last)")
-	l.wantRows(`(SELECT viewowner FROM pg_views WHERE viewname = 'owned')`, "(migrator)")
+	owner := "(migrator)"
+	if l.Text("n2", `SELECT coalesce(min(extversion), '') FROM pg_extension WHERE extname = 'spock'`) >= "6" {
+		owner = "(postgres)" // it queues automatic DDL in the name of the bootstrap superuser
+	}
+	l.wantRows(`(SELECT viewowner FROM pg_views WHERE viewname = 'owned')`, owner)
 	for _, sql := range []string{
 		`SELECT string_agg(concat(role, message_type, message), ' ' ORDER BY message::text)
 			FROM ` + l.Mesh.Engine() + `.queue`,
@@ -132,6 +137,7 @@ func TestSpockDDLIsReplayed(t *testing.T) {
 		`SELECT spock.replicate_ddl('ALTER TABLE shop.parted ADD v int DEFAULT 7 -- by hand')`,
 		ddl(`CREATE TABLE log AS SELECT 1 AS n`)+`INSERT INTO log VALUES (1)`,
 		ddl(`CREATE TABLE staged (n int); INSERT INTO staged VALUES (5); CREATE TABLE kept AS TABLE staged; DROP TABLE staged`),
+		ddl(`CREATE SCHEMA later`), ddl(`CREATE EXTENSION citext`), ddl(`DROP EXTENSION citext`),
 		`INSERT INTO sums VALUES (1, 1)`,
 		ddl(`ALTER TABLE sums ALTER n SET (log_old_value = true, delta_apply_function = spock.delta_apply)`),
 		`UPDATE sums SET n = n + 1`)
@@ -139,4 +145,41 @@ func TestSpockDDLIsReplayed(t *testing.T) {
 	l.wantRows("log", "(1) (1)")
 	l.wantRows("kept", "(5)")
 	l.wantRows("sums", "(1,2)")
+}
+
+func TestSpockRowsAreConvertedOnce(t *testing.T) {
+	t.Parallel()
+	l := newQueueing(t, localpg.Spock)
+	l.lose(`SET spock.enable_ddl_replication = on; ALTER TABLE kv ALTER price TYPE int USING price * 100`)
+	l.script(`INSERT INTO kv (k, price) VALUES (3, 300)`, "n2")
+	l.script(`INSERT INTO kv (k, price) VALUES (4, 4)`, "n3")
+	l.CaughtUp("n2", "n3")
+	l.healer(0, recoverN1, ": verified after")
+	l.wantRows(`(SELECT price FROM kv)`, "(100) (200) (300) (400)")
+}
+
+// The client commits after the replay has read the row, so only its statements can notice that.
+func TestSpockSumIsAddedToARowThatAClientWritesMeanwhile(t *testing.T) {
+	t.Parallel()
+	l := newLabWith(t, localpg.Options{Engine: localpg.Spock, Schema: []string{`
+		CREATE TABLE purse (id int PRIMARY KEY, coins int NOT NULL, note text);
+		ALTER TABLE purse ALTER coins SET (log_old_value = true, delta_apply_function = spock.delta_apply)`}})
+	l.script(`INSERT INTO purse VALUES (1, 100, 'first')`, "n1")
+	l.CaughtUp()
+	l.lose(`UPDATE purse SET coins = coins + 10, note = 'old'`, `UPDATE purse SET coins = coins + 20, note = 'still old'`)
+	client, err := l.Mesh.Node("n3").Connect(t.Context())
+	l.Must(err)
+	defer func() { l.Must(client.Close(t.Context())) }()
+	l.Must(client.PgConn().Exec(t.Context(), `BEGIN; UPDATE purse SET coins = coins + 5, note = 'new'`).Close())
+	var recovery sync.WaitGroup
+	recovery.Go(func() { l.healer(0, recoverN1, ": verified after", " 0 differed") })
+	l.Eventually("the replay waits for the row", func() error {
+		if !pgtest.Value[bool](l.Lab, "n3", `SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted)`) {
+			return errors.New("nobody waits")
+		}
+		return nil
+	})
+	l.Must(client.PgConn().Exec(t.Context(), `COMMIT`).Close())
+	recovery.Wait()
+	l.wantRows("purse", "(1,135,new)")
 }

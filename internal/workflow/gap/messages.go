@@ -71,11 +71,10 @@ func (c *replaying) Translate(ctx context.Context, lsn topology.LSN, row map[str
 	}
 	// The statement is not logged, because it may contain a password.
 	c.r.Log.Info("replaying DDL of the failed node", "node", target, "of", lost, "transaction", lsn, "role", command.Role)
-	q := apply.Queued{SQL: command.Script, Role: command.Role, Hint: "To skip this statement, run there: " + confirm}
-	if !command.Queues {
-		q.Row = row
-	}
-	return q, nil
+	return apply.Queued{
+		SQL: command.Script, Role: command.Role, Row: row, Queues: command.Queues,
+		Hint: "To skip this statement, run there: " + confirm,
+	}, nil
 }
 
 func (o Options) allow(c engine.Command) bool {

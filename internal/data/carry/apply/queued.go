@@ -18,6 +18,9 @@ type Queued struct {
 	// Row is inserted into Queue unless it is nil, so that the target's WAL can serve a later recovery.
 	Queue topology.TableName
 	Row   map[string]string
+	// Queues is set if the engine inserts such a row by itself when the SQL runs. Spock 6 fails to for a CREATE SCHEMA
+	// or an extension within a function, so Row is inserted if no other has been.
+	Queues bool
 	// Hint says how to get past the message if the target refuses it.
 	Hint string
 }
@@ -52,9 +55,25 @@ FROM pg_settings s WHERE s.name IN ('TimeZone', 'DateStyle', 'IntervalStyle', 'e
 	'xmloption', 'lc_monetary', 'row_security', 'enable_seqscan')`
 
 func (s *Session) run(ctx context.Context, q Queued) error {
-	if err := s.enqueue(ctx, q); err != nil {
+	if !q.Queues {
+		if err := s.enqueue(ctx, q, "true"); err != nil {
+			return err
+		}
+		return s.execute(ctx, q)
+	}
+	count := "(SELECT pg_catalog.count(*) FROM " + schema.QuoteTable(q.Queue) +
+		" WHERE xmin = pg_catalog.pg_current_xact_id()::xid)"
+	before, err := db.Query(ctx, s.conn, "SELECT "+count)
+	if err != nil {
 		return err
 	}
+	if err := s.execute(ctx, q); err != nil {
+		return err
+	}
+	return s.enqueue(ctx, q, count+" = "+string(before[0][0]))
+}
+
+func (s *Session) execute(ctx context.Context, q Queued) error {
 	if q.Role == "" {
 		return s.conn.Exec(ctx, q.SQL).Close()
 	}
@@ -68,7 +87,7 @@ func (s *Session) run(ctx context.Context, q Queued) error {
 	return db.Configure(ctx, s.conn, sessionSettings())
 }
 
-func (s *Session) enqueue(ctx context.Context, q Queued) error {
+func (s *Session) enqueue(ctx context.Context, q Queued, condition string) error {
 	if q.Row == nil {
 		return nil
 	}
@@ -78,5 +97,5 @@ func (s *Session) enqueue(ctx context.Context, q Queued) error {
 		values = append(values, db.QuoteLiteral(value))
 	}
 	into := schema.QuoteTable(q.Queue) + " (" + strings.Join(columns, ", ") + ")"
-	return s.conn.Exec(ctx, "INSERT INTO "+into+" VALUES ("+strings.Join(values, ", ")+")").Close()
+	return s.conn.Exec(ctx, "INSERT INTO "+into+" SELECT "+strings.Join(values, ", ")+" WHERE "+condition).Close()
 }

@@ -163,3 +163,25 @@ func TestNoRowOfUnknownAgeIsPutOnTheSource(t *testing.T) {
 		t.Errorf("%+v", d)
 	}
 }
+
+func TestWriterOfARowThatWasConvertedApartWins(t *testing.T) {
+	t.Parallel()
+	// The writer is n1, and n2 the source of the recovery.
+	for name, c := range map[string]struct {
+		change func(n1, n2 *Version)
+		winner int
+	}{
+		"converted twice on the other node": {func(_, n2 *Version) { n2.Rewritten = true }, 0},
+		"not converted on the other node":   {func(n1, _ *Version) { n1.Rewritten = true }, 0},
+		"the writer may lack a TOAST value": {func(n1, _ *Version) { n1.Rewritten, n1.Partial = true, true }, -1},
+		"the writer has not run that DDL":   {func(n1, n2 *Version) { n1.Migrated, n2.Rewritten = 5, true }, -1},
+	} {
+		n1, n2 := row("own", at(20, "n1")), row("other", at(20, "n1"))
+		n1.Upserts, n1.Migrated, n2.Upserts, n2.Migrated = true, 10, true, 10
+		c.change(&n1, &n2)
+		s := Situation{Names: []string{"n1", "n2"}, Versions: []Version{n1, n2}, Touch: &keyset.Row{}, Sources: []string{"n2"}}
+		if d := LastUpdateWins.Decide(s); d.Winner != c.winner || d.Reason.Undecided() != (c.winner < 0) {
+			t.Errorf("%s: %+v, want the winner %d", name, d, c.winner)
+		}
+	}
+}

@@ -160,10 +160,17 @@ func (a *auditor) findTransactions() {
 			opened = append(opened, by.At)
 		}
 	}
-	if len(opened) > 1 { // two rows with one key have no common sum
+	if len(opened) > 1 && !slices.ContainsFunc(a.accounts, a.hasJoined) { // two rows with one key have no common sum
 		a.from = max(a.from, slices.Max(opened))
 	}
-	a.young = len(opened) == 1 && opened[0] > a.from
+	a.young = len(opened) > 0 && slices.Min(opened) > a.from
+}
+
+// hasJoined reports whether a node has added an INSERT to a row that it had, as Spock does with concurrent upserts.
+func (a *auditor) hasJoined(account Account) bool {
+	return slices.ContainsFunc(account.Entries, func(e Entry) bool {
+		return e.Kind == Added && a.transactions[e.By].Kind == Opened
+	})
 }
 
 func (a *auditor) findMistakes(at int) {

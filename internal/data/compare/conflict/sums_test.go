@@ -75,6 +75,12 @@ func TestAuditSum(t *testing.T) {
 		"inserted after a long absence, and copied": {
 			[]Account{holds(15, Entry{Kind: Copied}, deposit("n1", 30, 10)), holds(5, five.as(Opened)).but(away)}, "", "15 15",
 		},
+		"two upserts, of which one node has missed one": {
+			[]Account{holds(15, ten.as(Opened), five), holds(5, five.as(Opened))}, "", "15 15",
+		},
+		"two upserts, of which one node has repeated one": {
+			[]Account{holds(15, ten.as(Opened), five), holds(25, five.as(Opened), ten, ten)}, "", "15 15",
+		},
 		"two rows with one key": {[]Account{holds(10, ten.as(Opened)), holds(5, five.as(Opened))}, "n1", "unknown"},
 		"assigned meanwhile":    {[]Account{holds(100, c.as(Closed)), holds(101, b)}, "", "unknown"},
 		"of a lost node, with two amounts": {

@@ -33,6 +33,9 @@ type touchedRows struct {
 func (s touchedRows) compare(ctx context.Context, g *mesh.Group, m Mode) (Outcome, error) {
 	began := time.Now()
 	s.keys = slices.DeleteFunc(slices.Clone(s.keys), func(k *keyset.Touched) bool { return k == nil })
+	if err := s.spareFiltered(ctx, g); err != nil {
+		return Outcome{}, err
+	}
 	hashed, stop := s.hashing(ctx, g, m)
 	defer stop()
 	var (
@@ -55,6 +58,28 @@ func (s touchedRows) compare(ctx context.Context, g *mesh.Group, m Mode) (Outcom
 	res := outcomeOf(touchedReport(newReport(m.Options, g.Names(), began), found, m.complete().MaxDifferences, err))
 	res.Skipped, res.Conflicts, res.fault = skipped, found.Conflicts, found.Fault
 	return res, err
+}
+
+// spareFiltered compares only the touched rows of a table with a row filter. Its other rows may differ by design.
+func (s touchedRows) spareFiltered(ctx context.Context, g *mesh.Group) error {
+	swept := map[topology.TableName][]*keyset.Table{}
+	for _, k := range s.keys {
+		for name, t := range k.Tables {
+			if t.Sweep {
+				swept[name] = append(swept[name], t)
+			}
+		}
+	}
+	if len(swept) == 0 {
+		return nil
+	}
+	all, err := g.Tables(ctx)
+	for _, t := range all {
+		for _, touched := range swept[t.Name] {
+			touched.Sweep = len(t.Filters) == 0
+		}
+	}
+	return err
 }
 
 // hashing returns the bykey.Sieve that hashes tables with many touched keys; see dense.go. The table sizes are read while the

@@ -29,3 +29,21 @@ func TestTriggerOfRepackIsNoCodeOfTheOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestRoleMayDropAllThatItOwns(t *testing.T) {
+	conn, err := pgconn.Connect(t.Context(), pgtest.Server(t, localpg.ServerOptions{}).DSN())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close(t.Context()) }()
+	err = conn.Exec(t.Context(), "CREATE ROLE shop; CREATE TABLE t (); ALTER TABLE t OWNER TO shop").Close()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := owner.Run(t.Context(), conn, "shop", "DROP OWNED BY shop"); err != nil {
+		t.Fatal(err)
+	}
+	if err := conn.Exec(t.Context(), "CREATE TABLE public.t ()").Close(); err != nil {
+		t.Errorf("the table has stayed: %v", err)
+	}
+}

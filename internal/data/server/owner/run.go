@@ -20,7 +20,7 @@ import (
 // None of the owner's code may run after that function returns. So the script closes cursors (the commit would run a held one),
 // fails if a deferred trigger may be pending, drops the function (the owner could have replaced it), and restores search_path and
 // client_encoding (they determine what later statements mean). A superuser drops the function itself, because pglogical
-// lets no role drop anything unless it may use pglogical's schema.
+// lets no role drop anything unless it may use pglogical's schema. DROP OWNED has dropped it already.
 const runSQL = `SET LOCAL ROLE %[1]s; SET search_path = pg_catalog, pg_temp;
 CREATE FUNCTION pg_temp.healer_as_owner(statements pg_catalog.text[]) RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER AS $$
 DECLARE statement pg_catalog.text; n bigint; total bigint := 0;
@@ -31,7 +31,7 @@ END $$;
 SELECT pg_temp.healer_as_owner(%[2]s::pg_catalog.text[]);
 CLOSE ALL; SET search_path = pg_catalog, pg_temp; SET client_encoding = %[3]s;
 SELECT set_config('role', 'none', true) FROM pg_roles WHERE rolname = session_user AND rolsuper;
-DROP FUNCTION pg_temp.healer_as_owner(pg_catalog.text[]);
+DROP FUNCTION IF EXISTS pg_temp.healer_as_owner(pg_catalog.text[]);
 RESET ROLE;
 DO $$ BEGIN
  IF EXISTS (SELECT FROM pg_trigger WHERE tgdeferrable AND tgenabled IN ('A', 'R')
