@@ -198,4 +198,6 @@ func (h *history) upsert(id int) string {
 		h.table, strings.Join(names, ", "), strings.Join(values, ", "), strings.Join(sets, ", "))
 }
 
-func (h *history) delete(id int) string { return fmt.Sprintf("DELETE FROM %s WHERE id = %d", h.table, id) }
+func (h *history) delete(id int) string {
+	return fmt.Sprintf("DELETE FROM %s WHERE id = %d", h.table, id)
+}
