@@ -112,7 +112,8 @@ BEGIN
 	-- the stronger mode comes last
 	SELECT jsonb_object_agg(rel, mode ORDER BY mode DESC), bool_or(n.needed) INTO foreseen, needed
 	FROM unnest(statements) one, healer_ddl.needs_of(one, author) n WHERE healer_ddl.has_other_writers(rel);
-	IF needed OR again IS NOT NULL THEN
+	-- an UPDATE that follows would need its lock when this statement keeps the rows out
+	IF needed OR again IS NOT NULL OR foreseen IS NOT NULL AND healer_ddl.locks_writes() THEN
 		PERFORM healer_ddl.raise_flag('builds', 0) WHERE s.code ~* '^create unique index concurrently\M';
 		PERFORM healer_ddl.protect(
 			coalesce(jsonb_object_agg(rel, mode), '{}') || coalesce(again, '{}') || coalesce(foreseen, '{}'),

@@ -55,6 +55,11 @@ func TestSessionLocksWhatItWrites(t *testing.T) {
 	l.becomes(prices, "500 600")
 	l.becomes(leftOver, "0")
 
+	l.Mesh.Link("n2", "n1").Delay(100 * time.Millisecond)
+	stop := l.sell("item")
+	m.must("ALTER TABLE item ADD note text; UPDATE item SET note = 'filled'")
+	stop()
+
 	l.login("n1", "reader").fails("42501", "SET healer.lock_writes = on", convert)
 	m.must("SET healer.lock_writes = off", "BEGIN", convert)
 	l.client("n3").must("SET lock_timeout = '5s'", "UPDATE item SET sold = 1 WHERE id < 0")
