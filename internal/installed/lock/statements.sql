@@ -76,6 +76,16 @@ BEGIN
 	END IF;
 END $$;
 
+-- Cancels the clients that wait for this transaction, and have a table that it is about to take. On one server they
+-- would find that deadlock. But they look only once, and may have done so while it waited for the other nodes.
+CREATE OR REPLACE FUNCTION healer_ddl.end_deadlocks(needs jsonb) RETURNS void LANGUAGE sql STRICT AS $$
+	SELECT healer_ddl.turn_away(pid, healer_ddl.migration_name(pg_current_xact_id()::xid)) FROM pg_locks
+	WHERE waitstart < clock_timestamp() - current_setting('deadlock_timeout')::interval / 2
+		AND pg_backend_pid() = ANY (pg_blocking_pids(pid)) AND pid NOT IN (SELECT pid FROM healer_ddl.appliers())
+		AND pid IN (SELECT pid FROM pg_locks WHERE granted
+			AND CASE needs ->> relation::text WHEN 'exclusive' THEN true WHEN 'share' THEN mode ~ 'Exclusive' END)
+$$;
+
 -- Takes the locks for the running statement, which a function runs if nested is set. It also does for the rest of the
 -- query string, and for what an earlier attempt with the same first statement has failed to lock. If the transaction
 -- goes on, even a harmless statement asks for its tables, because a later one could not.
@@ -122,6 +132,7 @@ BEGIN
 	ELSIF able AND goes_on THEN
 		PERFORM healer_ddl.lock_tables(foreseen, true);
 	END IF;
+	PERFORM healer_ddl.end_deadlocks(foreseen) WHERE healer_ddl.noted('agent') IS NOT NULL;
 END $$;
 
 -- Locks what lock_before() has not foreseen, for a statement that has changed something which all nodes have. After
@@ -144,7 +155,8 @@ DECLARE
 	setting text := nullif(current_setting('healer.lock_writes', true), '');
 BEGIN
 	IF NOT pg_input_is_valid(setting, 'boolean') THEN
-		RAISE invalid_parameter_value USING MESSAGE = format('healer.lock_writes is %L, but must be on or off', setting);
+		RAISE invalid_parameter_value USING
+			MESSAGE = format('healer.lock_writes is %L, but must be on or off', setting);
 	END IF;
 	RETURN setting::boolean IS TRUE;
 END $$;

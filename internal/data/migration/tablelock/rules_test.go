@@ -67,6 +67,20 @@ func TestSessionLocksWhatItWrites(t *testing.T) {
 	m.fails("healer.lock_writes is 'always', but must be on or off", "SET healer.lock_writes = always", convert)
 }
 
+func TestClientOfTheOriginGivesWayInADeadlock(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	m := l.client("n1").must("BEGIN", toCents)
+	done := l.client("n1").start("BEGIN", "SELECT FROM other", "SELECT FROM item")
+	l.becomes("SELECT count(*) FROM pg_locks WHERE waitstart < clock_timestamp() - interval '1.2 s'", "1", "n1")
+	m.must("ALTER TABLE other DROP sold", "COMMIT")
+	if err := <-done; !strings.Contains(fmt.Sprint(err), "57014") {
+		t.Errorf("the client has got %v", err)
+	}
+	l.becomes(prices, "500")
+}
+
 func TestSlowAgentDoesNotCountAgainstTheLockTimeout(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
