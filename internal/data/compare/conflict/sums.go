@@ -48,6 +48,8 @@ type Account struct {
 	Node string
 	// Value is nil if the node lacks the row.
 	Value *big.Rat
+	// Numbered is set if the row's key may have come from a sequence of the node.
+	Numbered bool
 	// Entries have led to Value, in this order, and are complete for the commits after Since. Later are those that the
 	// WAL had beyond Value, when it was read after the values of all nodes.
 	Entries, Later []Entry
@@ -160,17 +162,11 @@ func (a *auditor) findTransactions() {
 			opened = append(opened, by.At)
 		}
 	}
-	if len(opened) > 1 && !slices.ContainsFunc(a.accounts, a.hasJoined) { // two rows with one key have no common sum
+	// Spock adds up the INSERTs of one key, as concurrent upserts need. But two rows that got one number have no common sum.
+	if len(opened) > 1 && slices.ContainsFunc(a.accounts, func(account Account) bool { return account.Numbered }) {
 		a.from = max(a.from, slices.Max(opened))
 	}
 	a.young = len(opened) > 0 && slices.Min(opened) > a.from
-}
-
-// hasJoined reports whether a node has added an INSERT to a row that it had, as Spock does with concurrent upserts.
-func (a *auditor) hasJoined(account Account) bool {
-	return slices.ContainsFunc(account.Entries, func(e Entry) bool {
-		return e.Kind == Added && a.transactions[e.By].Kind == Opened
-	})
 }
 
 func (a *auditor) findMistakes(at int) {

@@ -43,6 +43,7 @@ func TestAuditSum(t *testing.T) {
 	a, b, c, d := deposit("n1", 10, 1), deposit("n2", 11, 1), deposit("n1", 20, 1), deposit("n2", 21, 1)
 	late := func(a *Account) { a.Progress["n1"] = 0 }
 	away := func(a *Account) { a.Unsent = 20 }
+	numbered := func(a *Account) { a.Numbered = true }
 	short := func(a *Account) { a.Since = 15 }
 	for name, test := range map[string]struct {
 		accounts     []Account
@@ -75,13 +76,15 @@ func TestAuditSum(t *testing.T) {
 		"inserted after a long absence, and copied": {
 			[]Account{holds(15, Entry{Kind: Copied}, deposit("n1", 30, 10)), holds(5, five.as(Opened)).but(away)}, "", "15 15",
 		},
-		"two upserts, of which one node has missed one": {
-			[]Account{holds(15, ten.as(Opened), five), holds(5, five.as(Opened))}, "", "15 15",
+		"two upserts, each of which the other node has missed": {
+			[]Account{holds(10, ten.as(Opened)), holds(5, five.as(Opened))}, "", "15 15",
 		},
 		"two upserts, of which one node has repeated one": {
 			[]Account{holds(15, ten.as(Opened), five), holds(25, five.as(Opened), ten, ten)}, "", "15 15",
 		},
-		"two rows with one key": {[]Account{holds(10, ten.as(Opened)), holds(5, five.as(Opened))}, "n1", "unknown"},
+		"two rows with one number": {
+			[]Account{holds(10, ten.as(Opened)).but(numbered), holds(5, five.as(Opened))}, "n1", "unknown",
+		},
 		"assigned meanwhile":    {[]Account{holds(100, c.as(Closed)), holds(101, b)}, "", "unknown"},
 		"of a lost node, with two amounts": {
 			[]Account{holds(101, deposit("n4", 5, 1)), holds(102, deposit("n4", 5, 2))}, "", "unknown",

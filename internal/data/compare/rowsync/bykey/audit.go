@@ -63,6 +63,20 @@ type ledger struct {
 	// applied has the progress of each replication origin, and confirmed that of each slot.
 	applied, confirmed map[string]uint64
 	xmins              []string
+	// numbered says of each row whether its key may have come from a sequence.
+	numbered []bool
+}
+
+func (l *ledger) findNumbered(ctx context.Context, r *Replica, at int, all []*Suspect) error {
+	versions := make([]*conflict.Version, len(all))
+	for i, s := range all {
+		versions[i] = new(s.Versions[at])
+	}
+	err := r.evidenceNode().CheckTimestamps(ctx, r.Key, keysOf(all), versions)
+	for _, v := range versions {
+		l.numbered = append(l.numbered, v.Sequence != "")
+	}
+	return err
 }
 
 // audit reads the rows on all nodes, and then the nodes' WAL, or with recent only its end.
@@ -92,7 +106,10 @@ func (v *Verifier) audit(ctx context.Context, t *Compared, all []*Suspect, recen
 			node := r.evidenceNode()
 			node.Seen = seen
 			ledgers[at].Sums, err = node.Sums(ctx, r.Tab, r.Key, keys, recent)
-			return err
+			if err != nil {
+				return err
+			}
+			return ledgers[at].findNumbered(ctx, r, at, all)
 		})
 	}
 	if err != nil {
@@ -149,7 +166,7 @@ func (v *Verifier) auditRow(row *audited, i int, ledgers []ledger, accounts []co
 			}
 			a := &accounts[at]
 			a.Entries, a.Later = l.snapshot.split(l.Entries[column][i])
-			a.Value = nil
+			a.Value, a.Numbered = nil, l.numbered[i]
 			if values := row.values[at]; values != nil {
 				a.Value = evidence.Amount(values[slices.Index(row.Table.Columns, column)])
 				if a.Value == nil {
