@@ -85,7 +85,7 @@ func TestAuditSum(t *testing.T) {
 		"two rows with one number": {
 			[]Account{holds(10, ten.as(Opened)).but(numbered), holds(5, five.as(Opened))}, "n1", "unknown",
 		},
-		"assigned meanwhile":    {[]Account{holds(100, c.as(Closed)), holds(101, b)}, "", "unknown"},
+		"assigned meanwhile": {[]Account{holds(100, c.as(Closed)), holds(101, b)}, "", "unknown"},
 		"of a lost node, with two amounts": {
 			[]Account{holds(101, deposit("n4", 5, 1)), holds(102, deposit("n4", 5, 2))}, "", "unknown",
 		},
