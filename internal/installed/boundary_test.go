@@ -98,7 +98,8 @@ func (l lab) settings() (names []string) {
 	source := installed.Script("healer") + strings.ReplaceAll(earlier, "'healer", "SET healer")
 	for _, m := range used.FindAllStringSubmatch(source, -1) {
 		switch name := m[2]; {
-		case name == "healer.record_ddl", m[1] == "'" && slices.Contains(objects, name):
+		case name == "healer.record_ddl", name == "healer.lock_writes": // they are meant for clients
+		case m[1] == "'" && slices.Contains(objects, name):
 		case strings.HasSuffix(name, "_"):
 			for _, origin := range origins {
 				names = append(names, name+origin)

@@ -123,7 +123,7 @@ BEGIN
 	SELECT jsonb_object_agg(rel, mode ORDER BY mode DESC), bool_or(n.needed) INTO foreseen, needed
 	FROM unnest(statements) one, healer_ddl.needs_of(one, author) n WHERE healer_ddl.has_other_writers(rel);
 	-- an UPDATE that follows would need its lock when this statement keeps the rows out
-	IF needed OR again IS NOT NULL OR foreseen IS NOT NULL AND healer_ddl.locks_writes() THEN
+	IF needed OR again IS NOT NULL OR foreseen IS NOT NULL AND healer_ddl.locks_writes(author ->> 'role') THEN
 		PERFORM healer_ddl.raise_flag('builds', 0) WHERE s.code ~* '^create unique index concurrently\M';
 		PERFORM healer_ddl.protect(
 			coalesce(jsonb_object_agg(rel, mode), '{}') || coalesce(again, '{}') || coalesce(foreseen, '{}'),
@@ -149,8 +149,8 @@ BEGIN
 	PERFORM healer_ddl.note('private', NULL), healer_ddl.announce_at_commit();
 END $$;
 
--- Whether the session has asked to lock each table before it updates or deletes there.
-CREATE OR REPLACE FUNCTION healer_ddl.locks_writes() RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+-- Whether the session has asked to lock each table before a role updates or deletes there.
+CREATE OR REPLACE FUNCTION healer_ddl.locks_writes(role text) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
 	setting text := nullif(current_setting('healer.lock_writes', true), '');
 BEGIN
@@ -158,7 +158,7 @@ BEGIN
 		RAISE invalid_parameter_value USING
 			MESSAGE = format('healer.lock_writes is %L, but must be on or off', setting);
 	END IF;
-	RETURN setting::boolean IS TRUE;
+	RETURN setting::boolean IS TRUE AND healer_ddl.speaks_for(role);
 END $$;
 
 -- Locks a table before its owner's UPDATE or DELETE, if the session has asked for that. So it does for a transaction
@@ -173,7 +173,7 @@ BEGIN
 	IF NOT healer_ddl.takes_locks(role) OR healer_ddl.depth() > 0 THEN
 		RETURN;
 	ELSIF NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND pg_has_role(role, relowner, 'USAGE')) THEN
-		IF healer_ddl.locks_writes() AND healer_ddl.has_other_writers(rel) THEN
+		IF healer_ddl.locks_writes(role) AND healer_ddl.has_other_writers(rel) THEN
 			RAISE insufficient_privilege USING MESSAGE = format('must be owner of table %s', rel::regclass),
 				HINT = 'Only its owner can lock it on all nodes. Use that role, or SET healer.lock_writes = off.';
 		END IF;
@@ -183,7 +183,7 @@ BEGIN
 		PERFORM setval('healer_ddl.failed_write', 0);
 		PERFORM healer_ddl.note('first write', (failed >> 32)::text), set_config('healer_ddl.write', 'again', true);
 		attempt := failed & 2147483647;
-	ELSIF NOT again AND NOT healer_ddl.locks_writes() THEN
+	ELSIF NOT again AND NOT healer_ddl.locks_writes(role) THEN
 		RETURN;
 	END IF;
 	PERFORM healer_ddl.protect(jsonb_object_agg(id, 'exclusive'), role)
