@@ -161,7 +161,7 @@ func TestSourceTrustsNoNameAndAwaitsNoAdvisoryLock(t *testing.T) {
 		`[( ]application_name(,| [!=~]+ '[^'])|current_setting\('application_name`: {
 			"agent_sessions", "follows_ended_restore", "steer_gates",
 		},
-		`current_setting\('healer`: {"caller", "find_notes", "note_failed_write", "opts_out", "order_statement"},
+		`current_setting\('healer`: {"caller", "find_notes", "locks_writes", "note_failed_write", "opts_out", "order_statement"},
 	} {
 		var got []string
 		uses := regexp.MustCompile(pattern)
