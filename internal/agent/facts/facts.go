@@ -40,6 +40,8 @@ type Facts struct {
 	// unrecorded says why a node does not record its schema changes. The status shows that from recordingDue on.
 	unrecorded   map[string][]health.Finding
 	recordingDue time.Time
+	// examined has the slots of outside readers that each node had when unrecorded was read.
+	examined map[string][]string
 
 	// unreceivedAgain is when to read unreceived again even if no catalog has changed. It is zero if the last check
 	// found no problem. Only ReadUnreceived uses these.

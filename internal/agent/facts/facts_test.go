@@ -56,3 +56,27 @@ func TestMissingLinksAreReportedAfterAWhile(t *testing.T) {
 		}
 	}
 }
+
+// A reader counts from the moment that its slot is observed, until its node is seen to record beside it.
+func TestAReaderMayStopTheRecordingBeforeItIsExamined(t *testing.T) {
+	t.Parallel()
+	unrecorded := []health.Finding{{Code: "ddl_unrecorded"}}
+	for name, c := range map[string]struct {
+		kind     topology.SlotKind
+		examined map[string][]string
+		found    []health.Finding
+		want     bool
+	}{
+		"a new reader":                {topology.SlotForeign, map[string][]string{"n3": nil}, nil, true},
+		"a reader that could stop":    {topology.SlotForeign, map[string][]string{"n3": {"s"}}, unrecorded, true},
+		"a harmless reader":           {topology.SlotForeign, map[string][]string{"n3": {"s"}}, nil, false},
+		"a fault of that node alone":  {topology.SlotMesh, map[string][]string{"n3": nil}, unrecorded, false},
+		"a mesh without the triggers": {topology.SlotForeign, nil, nil, false},
+	} {
+		f := Facts{examined: c.examined, unrecorded: map[string][]health.Finding{"n3": c.found}}
+		n3 := topology.NodeState{Name: "n3", Slots: []topology.Slot{{Name: "s", Kind: c.kind}}}
+		if got := f.ReadersMayStopRecording(n3); got != c.want {
+			t.Errorf("%s: %v, want %v", name, got, c.want)
+		}
+	}
+}

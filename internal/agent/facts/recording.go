@@ -56,9 +56,11 @@ func (f *Facts) readRecording(ctx context.Context, node string, obs topology.Obs
 	defer f.mu.Unlock()
 	if f.unrecorded == nil {
 		f.unrecorded = map[string][]health.Finding{}
+		f.examined = map[string][]string{}
 		f.recordingDue = time.Now().Add(recordingGrace)
 	}
 	f.unrecorded[n.Name] = why
+	f.examined[n.Name] = outsideReaders(n)
 	return len(why) == 0, nil
 }
 
@@ -67,6 +69,24 @@ func (f *Facts) FailsToRecord(node string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.ContainsFunc(f.unrecorded[node], isAboutMigrations)
+}
+
+// ReadersMayStopRecording reports whether a node has slots of outside readers, unless it was seen to record beside them.
+func (f *Facts) ReadersMayStopRecording(n topology.NodeState) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	examined, read := f.examined[n.Name]
+	fails := slices.ContainsFunc(f.unrecorded[n.Name], isAboutMigrations)
+	return read && slices.ContainsFunc(outsideReaders(n), func(slot string) bool { return fails || !slices.Contains(examined, slot) })
+}
+
+func outsideReaders(n topology.NodeState) (slots []string) {
+	for _, s := range n.Slots {
+		if s.Kind == topology.SlotForeign {
+			slots = append(slots, s.Name)
+		}
+	}
+	return slots
 }
 
 // Unanswered reports whether a node's clients were last seen to get no records of the order of rows.

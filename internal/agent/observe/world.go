@@ -87,8 +87,8 @@ func (o *Observer) learn(w planner.World) {
 	for _, n := range w.Observation.Nodes {
 		if w.Readable() && TakesPart(w, n.Name) {
 			o.learnNode(w, n)
-		} else if o.missesTables(n.Name, o.Memory.Node(n.Name).Quorum) {
-			o.Memory.LearnMissedTables(n.Name) // that may have been found after the last pass before its loss
+		} else if o.mayHaveMissedTables(w, n.Name) {
+			o.Memory.LearnMissedTables(n.Name)
 		}
 	}
 	o.before = w.Observation
@@ -112,6 +112,14 @@ func (o *Observer) learnNode(w planner.World, n topology.NodeState) {
 // missesTables reports whether the members of a node's quorum may confirm its commits without all their rows.
 func (o *Observer) missesTables(node string, q topology.Quorum) bool {
 	return q.Needed > 0 && o.Facts.FailsToRecord(node) || o.Facts.MissTablesOf(node, q.Members)
+}
+
+// mayHaveMissedTables is missesTables for a node that no longer takes part. It may have stopped recording after this
+// agent last read it. An outside reader stops the recording on all nodes, so the remaining ones speak for it.
+func (o *Observer) mayHaveMissedTables(w planner.World, node string) bool {
+	q := o.Memory.Node(node).Quorum
+	withheld := slices.ContainsFunc(w.Observation.Nodes, o.Facts.ReadersMayStopRecording)
+	return q.Needed > 0 && withheld || o.missesTables(node, q)
 }
 
 // Lease returns how long a vote for the primary is valid.
