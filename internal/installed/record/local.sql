@@ -132,7 +132,8 @@ BEGIN
 	ELSIF object.type = 'table' THEN
 		RAISE WARNING 'healer: table % and its rows stay on this node, as % does',
 			id::regclass, healer_ddl.local_foundation(class, id);
-	ELSE
+	ELSIF healer_ddl.settings() -> 'local' <> '[]' THEN
+		-- otherwise it depends on a temporary object, and ends with the session anyway
 		RAISE NOTICE 'healer: % stays on this node, as % does',
 			pg_describe_object(class, id, 0), healer_ddl.local_foundation(class, id);
 	END IF;
