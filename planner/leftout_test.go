@@ -80,7 +80,7 @@ func TestEveryNodeIsAccountedFor(t *testing.T) {
 		}
 	})
 	for _, what := range []string{"", "unlinked", "standby", "mirror", "rebuilt"} {
-		if !seen[what] {
+		if !seen[what] && !testing.Short() { // rapid then draws too few
 			t.Errorf("no plan was made with a node that is %q", what)
 		}
 	}

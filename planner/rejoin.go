@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"healer/internal/rules/partial"
 	"healer/internal/rules/term"
 	"healer/internal/rules/undelivered"
 	"healer/topology"
@@ -91,7 +92,11 @@ func checkBars(server topology.NodeState, read []topology.NodeState) *Refusal {
 		case bar.Reason == topology.BarReadmit:
 			return refuse(ReadmitUnfinished, server.Name, "healer node readmit "+server.Name+" --dry-run",
 				"the readmission of %s is not finished: its rows are not yet equal to those of the other nodes", server.Name).wait(true)
-		case server.Identity.SystemID == bar.Identity.SystemID:
+		case server.Identity.SystemID != bar.Identity.SystemID:
+		case bar.Reason == partial.LeftOut:
+			return refuse(RejoinSlotMissing, n.Name, Reunite(server),
+				"a node was rebuilt while %s was lost, and has retained no WAL for it", server.Name)
+		default:
 			return refuse(Reason(bar.Reason), server.Name, Reunite(server),
 				"%s cannot rejoin until it is readmitted, rebuilt or dropped: it was found earlier to have lost transactions (%s, recorded on %s)",
 				server.Name, bar.Reason, n.Name)

@@ -1,8 +1,11 @@
 package clustertest
 
 import (
+	"fmt"
 	"os"
 	"testing"
+
+	"github.com/jackc/pgx/v5"
 
 	"healer/config"
 	"healer/internal/data/migration/journal/journaltest"
@@ -35,6 +38,7 @@ func newFollowers(t *testing.T, schema ...string) *cluster {
 	t.Setenv("PATH", c.Text("n1", "SELECT setting FROM pg_config WHERE name = 'BINDIR'")+":"+os.Getenv("PATH"))
 	c.cfg.Commit, c.cfg.Writers, c.cfg.Schema = config.CommitQuorum, config.WritersPrimary, config.Schema{Heal: config.HealSchema, Triggers: true}
 	c.cfg.Links.Heal, c.cfg.Recovery.Rebuild = config.HealLinks, config.ReadmitByAgents
+	c.cfg.Recovery.Readmit = config.ReadmitByAgents
 	c.startWithPrimary()
 	c.selects(confirmers, "2")
 	c.selects("SELECT healer_ddl.active()", "true")
@@ -129,19 +133,25 @@ const gated = `CREATE TABLE live (id serial PRIMARY KEY, v text); CREATE TABLE n
 CREATE FUNCTION gate() RETURNS boolean LANGUAGE sql AS 'SELECT pg_advisory_xact_lock_shared(7) IS NOT NULL';
 CREATE TABLE zone (id int PRIMARY KEY CHECK (public.gate()))`
 
-func TestMigrationsDuringARebuild(t *testing.T) {
-	pgtest.Exhaustive(t)
-	c := newFollowers(t, gated)
-	c.Must(<-c.commit("n1", "INSERT INTO zone VALUES (1); INSERT INTO live (v) VALUES ('old'); INSERT INTO next VALUES (1, 'copied')"))
-	c.selects("TABLE zone", "1")
-	gate, err := c.Mesh.Node("n3").Connect(t.Context())
+// copiesToN3 has agents rebuild n3. The copy of zone lasts until the returned session is closed.
+func (c *cluster) copiesToN3() *pgx.Conn {
+	gate, err := c.Mesh.Node("n3").Connect(c.Context())
 	c.Must(err)
-	c.Must(gate.PgConn().Exec(t.Context(), `BEGIN READ WRITE; SET LOCAL synchronous_commit = local; SET LOCAL healer.record_ddl = off;
+	c.Must(gate.PgConn().Exec(c.Context(), `BEGIN READ WRITE; SET LOCAL synchronous_commit = local; SET LOCAL healer.record_ddl = off;
 		CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'refused'; END $$;
 		CREATE TRIGGER refuse BEFORE INSERT ON live FOR EACH ROW EXECUTE FUNCTION refuse(); ALTER TABLE live ENABLE ALWAYS TRIGGER refuse;
 		COMMIT; SELECT pg_advisory_lock(7)`).Close())
 	c.Must(<-c.commit("n1", "INSERT INTO live VALUES (-1)"))
 	c.selects("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objid = 7 AND NOT granted", "1", "n3")
+	return gate
+}
+
+func TestMigrationsDuringARebuild(t *testing.T) {
+	pgtest.Exhaustive(t)
+	c := newFollowers(t, gated)
+	c.Must(<-c.commit("n1", "INSERT INTO zone VALUES (1); INSERT INTO live (v) VALUES ('old'); INSERT INTO next VALUES (1, 'copied')"))
+	c.selects("TABLE zone", "1")
+	gate := c.copiesToN3()
 	c.selects("SELECT concat((SELECT count(*) FROM live), ' ', v) FROM next", "2 copied", "n3")
 	const made = "SELECT 'zone'::regclass::oid::text"
 	first := c.Text("n3", made)
@@ -155,6 +165,59 @@ func TestMigrationsDuringARebuild(t *testing.T) {
 	if c.Text("n3", made) != first {
 		t.Error("the rebuild has begun again")
 	}
+}
+
+// Commits need n3 to confirm them, so its rebuild must not wait for the lost node.
+func TestRebuildEndsWithoutALostNode(t *testing.T) {
+	pgtest.Exhaustive(t)
+	for lost, survivor := range map[string]string{"n1": "n2", "n2": "n1"} {
+		t.Run(lost, func(t *testing.T) {
+			c := newFollowers(t, gated)
+			const rows = "SELECT string_agg(v, ', ' ORDER BY id) FROM next"
+			c.Must(<-c.commit("n1", "INSERT INTO zone VALUES (1)"))
+			c.selects("TABLE zone", "1")
+			gate := c.copiesToN3()
+			c.Must(<-c.commit("n1", "INSERT INTO next VALUES (1, 'during the copy')"))
+			c.Must(c.Mesh.Kill(t.Context(), lost))
+			c.Must(gate.Close(t.Context()))
+			c.selects("SELECT count(*) FROM pg_replication_origin WHERE roname ~ '^healer:bar:.*:n3:'", "0", survivor)
+			c.Must(<-c.commit(c.oneOf(survivor, "n3"), "ALTER TABLE next ADD n int; INSERT INTO next VALUES (2, 'without it')"))
+			c.selects(rows, "during the copy, without it", survivor, "n3")
+			const made = "SELECT 'zone'::regclass::oid::text"
+			first := c.Text("n3", made)
+
+			c.Must(c.Mesh.Node(lost).Start(t.Context()))
+			c.statusHas()
+			c.Must(<-c.commit(c.oneOf("n1", "n2", "n3"), "INSERT INTO next VALUES (3, 'after its return')"))
+			c.selects(rows, "during the copy, without it, after its return")
+			if c.Text("n3", made) != first {
+				t.Error("the marks on the returned node have led to another rebuild")
+			}
+		})
+	}
+}
+
+// A primary that only restarts need not wait for the copy.
+func TestLostNodeRejoinsDuringARebuild(t *testing.T) {
+	pgtest.Exhaustive(t)
+	c := newFollowers(t, gated)
+	c.Must(<-c.commit("n1", "INSERT INTO zone VALUES (1)"))
+	c.selects("TABLE zone", "1")
+	gate := c.copiesToN3()
+	c.Must(c.Mesh.Kill(t.Context(), "n1"))
+	c.Eventually("n3 is filled from n2", func() error {
+		s, err := c.status("n1")
+		if err == nil && (s.Current == nil || s.Current.Node != "n3" || s.Current.Source != "n2") {
+			err = fmt.Errorf("the current run is %+v", s.Current)
+		}
+		return err
+	})
+	c.Must(c.Mesh.Node("n1").Start(t.Context()))
+	c.selects("SELECT count(*) FROM pg_replication_origin WHERE roname ~ '^healer:(fence|bar):.*:n1:'", "0", "n2")
+	c.Must(<-c.commit(c.oneOf("n1", "n2"), "INSERT INTO next VALUES (1, 'during the copy')"))
+	c.Must(gate.Close(t.Context()))
+	c.selects("SELECT v FROM next", "during the copy")
+	c.statusHas()
 }
 
 func TestNextPrimaryHasTheRoles(t *testing.T) {

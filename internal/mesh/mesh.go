@@ -69,8 +69,10 @@ func AwaitProviders(ctx context.Context, limit time.Duration, observe func(conte
 }
 
 // Observe reads all nodes until the provider of every subscription is known, for at most providersWithin.
-func (m *Mesh) Observe(ctx context.Context) topology.Observation {
-	return AwaitProviders(ctx, providersWithin, m.observeOnce, topology.Observation.ProvidersKnown)
+// Lost nodes are not contacted.
+func (m *Mesh) Observe(ctx context.Context, lost ...string) topology.Observation {
+	once := func(ctx context.Context) topology.Observation { return m.engine.ObserveAll(ctx, lost...) }
+	return AwaitProviders(ctx, providersWithin, once, topology.Observation.ProvidersKnown)
 }
 
 func (m *Mesh) observeOnce(ctx context.Context) topology.Observation { return m.engine.ObserveAll(ctx) }

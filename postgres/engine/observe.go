@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/codes"
+	"healer/internal/rules/partial"
 	"healer/internal/rules/term"
 	"healer/postgres"
 	"healer/postgres/conninfo"
@@ -62,6 +63,7 @@ func (e *Engine) completed(ctx context.Context, o topology.Observation) topology
 		}
 	}
 	e.correctEmptyNodes(o)
+	partial.HideVoidMarks(o)
 	e.readEnds(ctx, o)
 	return o
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,7 +55,7 @@ func (s *Scheduler) climb(ctx context.Context, w planner.World, acts bool) []pla
 	}
 	s.callOff(ctx, d.CallOff)
 	if d.Rebuild != nil {
-		s.Go(func() { s.refill(ctx, w.Observation, d) })
+		s.Go(func() { s.refill(ctx, w, d) })
 	}
 	if d.Apply == nil {
 		return d.Stuck
@@ -102,8 +103,22 @@ func (s *Scheduler) callOff(ctx context.Context, bars []ladder.Bar) {
 	}
 }
 
-func (s *Scheduler) refill(ctx context.Context, obs topology.Observation, d ladder.Decision) {
-	out := s.readmit(ctx, obs, d.Rebuild, member.FillOptions{Replace: true, UnlessMoved: d.UnlessMoved, Wipe: true})
+// errReturned ends a rebuild that would leave out a node which can rejoin at once.
+var errReturned = &topology.Fault{Class: topology.Conflict, Err: errors.New("the rebuild begins again, because a lost node is back")}
+
+func (s *Scheduler) refill(ctx context.Context, w planner.World, d ladder.Decision) {
+	node := d.Rebuild.Plan.Node
+	running, end := executor.UntilLost(ctx, observe.ActivePause, func() error {
+		still := ladder.Absent(s.Snapshot(), node)
+		if slices.ContainsFunc(w.Observation.Names(), func(name string) bool {
+			return !slices.Contains(d.Among.Names(), name) && !slices.Contains(still, name)
+		}) {
+			return errReturned
+		}
+		return nil
+	})
+	defer end()
+	out := s.readmit(running, d.Among, d.Rebuild, member.FillOptions{Replace: true, UnlessMoved: d.UnlessMoved, Wipe: true})
 	failure, _ := errors.AsType[*topology.Fault](out.Err)
 	if failure == nil && out.State == executor.Yielded {
 		failure = &topology.Fault{Class: topology.Conflict, Err: errors.New("another plan is running")}
@@ -113,6 +128,6 @@ func (s *Scheduler) refill(ctx context.Context, obs topology.Observation, d ladd
 	}
 	s.Observe(ctx) // an older observation would still show the node as barred
 	ended := ladder.Outcome{Failure: failure, Emptied: out.Member.Emptied, Copied: out.Member.Copied}
-	s.followers.with(func(l *ladder.Ladder) { l.Rebuilt(d.Rebuild.Plan.Node, ended, time.Now()) })
+	s.followers.with(func(l *ladder.Ladder) { l.Rebuilt(node, ended, time.Now()) })
 	s.Passes.Now()
 }

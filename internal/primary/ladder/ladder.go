@@ -63,6 +63,8 @@ type Decision struct {
 	CopySchema bool
 	// Rebuild is the plan to run for a node that has to be filled anew; nil if there is none.
 	Rebuild *planner.Readmission
+	// Among is the mesh of that plan, which lacks the nodes that are lost.
+	Among topology.Observation
 	// UnlessMoved calls that plan off if the node applies another transaction first.
 	UnlessMoved bool
 	// CallOff are the bars to remove, because their rebuild has ended before it changed the node.
@@ -111,8 +113,13 @@ func (l *Ladder) Step(in Input) (d Decision) {
 	if bars := in.announced(); len(bars) > 0 && in.Acts && !l.rebuilding {
 		return Decision{CallOff: bars} // also without a primary, whose successor may need the node to confirm
 	}
-	if in.Primary == "" || !w.Orders.Policy.HealLinks || !w.Alive(in.Primary) {
+	if !w.Orders.Policy.HealLinks {
 		return Decision{CopySchema: true}
+	}
+	if in.Primary == "" || !w.Alive(in.Primary) {
+		l.resume(in, &d)
+		d.CopySchema = !l.rebuilding
+		return d
 	}
 	stopped := in.stopped()
 	d.Unblock = l.heldUp(in, stopped)
@@ -120,10 +127,11 @@ func (l *Ladder) Step(in Input) (d Decision) {
 		d.Apply = in.apply(stopped)
 	}
 	failed := d.Apply != nil && d.Apply.Refusal == nil && l.failedOn(stopped)
+	d.Among = w.Observation
 	lacks, stood, refusing := failed && lacksObject(l.failure), l.stood(in), l.refusing(w.Now)
 	switch {
 	case in.begun() != "":
-		d.Rebuild, d.Stuck = l.resume(in, in.begun())
+		l.resume(in, &d)
 	case len(stopped) == 0 && !in.SchemaChanging && len(refusing) > 0:
 		d.Rebuild, _ = l.rebuildHindmost(in, refusing, "schema") // the status has the error of the plan
 	case !failed:
@@ -267,15 +275,20 @@ func (l *Ladder) rebuildHindmost(in Input, nodes []string, cause string) (*plann
 	return l.rebuild(in, node)
 }
 
-// resume goes on with a rebuild that has begun, once all other nodes are back.
-func (l *Ladder) resume(in Input, node string) (*planner.Readmission, []planner.Case) {
-	away := func(name string) bool { return name != node && !in.World.Alive(name) }
-	if slices.ContainsFunc(in.World.Observation.Names(), away) {
-		return nil, nil
+// resume goes on with a rebuild that has begun, if there is one.
+func (l *Ladder) resume(in Input, d *Decision) {
+	node := in.begun()
+	if node == "" {
+		return
+	}
+	in, ready := in.remaining(node)
+	if !ready {
+		return
 	}
 	rebuild, obstacle := l.rebuild(in, node)
+	d.Rebuild, d.Among = rebuild, in.World.Observation
 	if obstacle == nil {
-		return rebuild, nil
+		return
 	}
 	c := in.apply(topology.Flows{{Provider: in.Primary, Subscriber: node}})
 	c.Run = false
@@ -283,7 +296,7 @@ func (l *Ladder) resume(in Input, node string) (*planner.Readmission, []planner.
 		Reason: Code, Node: node, Remedy: obstacle.Remedy,
 		Why: fmt.Sprintf("agents cannot finish the rebuild of %s: %s", node, obstacle.Why),
 	}
-	return nil, []planner.Case{*c}
+	d.Stuck = []planner.Case{*c}
 }
 
 // rebuild returns the plan if it is to run now, or else what is in its way, if an operator should know.

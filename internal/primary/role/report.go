@@ -108,7 +108,11 @@ func (s *step) whyNoneWritable() (why, remedy string) {
 	last := s.View.Served.Node
 	if slices.Contains(s.World.Lost(), last) && HealingHeldUp(s.World.Orders) == "" {
 		if unread := s.unreadConfirmers([]string{last}); unread != "" {
-			return none + ", and " + unread, "start " + last + ", or those of these nodes that are down; " +
+			other := "those of these nodes that are down"
+			if strings.HasPrefix(unread, quorum.AwaitsRebuild) {
+				other = "wait for the rebuild"
+			}
+			return none + ", and " + unread, "start " + last + ", or " + other + "; " +
 				"to continue without them: docs/quorum.md#go-on-without-a-quorum"
 		}
 	}

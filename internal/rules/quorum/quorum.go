@@ -185,6 +185,9 @@ func Received(q topology.Quorum, lost string, obs topology.Observation) bool {
 	return q.Needed > 0 && !q.Waived && caughtUp(q, lost, obs) && len(Unread(q, lost, obs)) == 0
 }
 
+// AwaitsRebuild begins the answer of Awaited if nothing but the end of a rebuild is missing.
+const AwaitsRebuild = "the rebuild of "
+
 // Awaited describes the nodes that the successor of a lost node must wait for; empty if there are none. last is the lost node's
 // quorum when it was last seen. The setting may have changed since, so each survivor's quorum is also checked as if it were the
 // lost node's.
@@ -199,6 +202,9 @@ func Awaited(last topology.Quorum, lost string, obs topology.Observation) string
 	for _, q := range candidates {
 		if unread := Unread(q, lost, obs); len(unread) > 0 {
 			slices.Sort(unread)
+			if !slices.ContainsFunc(unread, func(name string) bool { return !obs.Barred(name, topology.BarRebuild) }) {
+				return AwaitsRebuild + strings.Join(unread, ", ") + " must end first, because a successor of " + lost + " needs a majority"
+			}
 			return fmt.Sprintf("commits that %s acknowledged may exist only on %s; "+
 				"Healer must first reach %d of those nodes and disable the subscription to %[1]s there%[4]s",
 				lost, strings.Join(unread, ", "), max(len(unread)-q.Needed+1, 1), unapplied(unread, lost, obs))

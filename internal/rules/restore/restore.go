@@ -7,6 +7,7 @@ package restore
 import (
 	"slices"
 
+	"healer/internal/rules/partial"
 	"healer/topology"
 )
 
@@ -63,17 +64,10 @@ func (s State) Unfinished() bool { return s.Node != "" }
 // Among returns the mesh that the restored node and the given ones form, as if there were no other node and no restore. The plan
 // of a rebuild can then fill the nodes one by one.
 func Among(obs topology.Observation, nodes []string) topology.Observation {
-	outside := func(node string) bool { return node != "" && !slices.Contains(nodes, node) }
-	part := topology.Observation{Cluster: obs.Cluster}
-	for _, n := range obs.Nodes {
-		if outside(n.Name) {
-			continue
-		}
-		n.Subscriptions = slices.DeleteFunc(slices.Clone(n.Subscriptions), func(s topology.Subscription) bool { return outside(s.Provider) })
-		n.Slots = slices.DeleteFunc(slices.Clone(n.Slots), func(s topology.Slot) bool { return outside(s.To) })
-		n.Fences = slices.DeleteFunc(slices.Clone(n.Fences), func(f topology.Fence) bool { return outside(f.Origin) })
+	part := partial.Among(obs, nodes)
+	for i := range part.Nodes {
+		n := &part.Nodes[i]
 		n.Bars, n.Gaps, n.Owed = nil, nil, nil
-		part.Nodes = append(part.Nodes, n)
 	}
 	return part
 }

@@ -13,7 +13,7 @@ import (
 
 // bar keeps agents from taking the node back before the plan is complete.
 func (r *run) bar(ctx context.Context, reason string) error {
-	if err := inOrder(ctx, r.closeToClients, r.endDeposedWriters); err != nil {
+	if err := inOrder(ctx, r.closeToClients, r.endDeposedWriters, r.forgetVoidBars); err != nil {
 		return err
 	}
 	for _, p := range slices.Backward(r.sourceFirst()) {

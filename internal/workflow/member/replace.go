@@ -39,10 +39,12 @@ type replacing struct {
 	loaded dump
 	// undo and redo, if not nil, return what else to run before and after the dump, in its transaction.
 	undo, redo func(context.Context) ([]part, error)
+	// final has the results of finalProgress.
+	final map[string]topology.LSN
 }
 
 func newReplacing(f *filling) *replacing {
-	r := &replacing{filling: f}
+	r := &replacing{filling: f, final: map[string]topology.LSN{}}
 	f.among, f.snapshotted = []string{f.source, f.node}, r.schemaUnchanged
 	f.waiting.Nodes, f.waiting.GiveUp = f.among, wait.Servers(f.Servers, f.among)
 	return r
@@ -51,10 +53,11 @@ func newReplacing(f *filling) *replacing {
 // Handlers implements step.Workflow.
 func (r *replacing) Handlers() map[planner.StepKind]executor.Handler {
 	all := r.filling.Handlers()
-	all[planner.StepCheck] = plain(func(ctx context.Context) error { return inOrder(ctx, r.replan, r.check) })
+	all[planner.StepCheck] = plain(func(ctx context.Context) error { return inOrder(ctx, r.detach, r.replan, r.check) })
 	all[planner.StepStop] = plain(r.stopConfirming)
 	all[planner.StepClear] = plain(r.dropSlots)
 	all[planner.StepSchema] = plain(r.takeSchema)
+	all[planner.StepRelease] = plain(func(ctx context.Context) error { return inOrder(ctx, r.leaveOut, r.release) })
 	for kind, h := range all {
 		all[kind] = step.Checked(h.Check, r.guarded(h.Apply))
 	}

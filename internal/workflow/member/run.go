@@ -17,6 +17,7 @@ import (
 	"healer/internal/data/repair/repairs"
 	"healer/internal/data/sequences"
 	"healer/internal/mesh"
+	"healer/internal/rules/partial"
 	"healer/internal/rules/restore"
 	"healer/internal/workflow/step"
 	"healer/internal/workflow/wait"
@@ -215,8 +216,11 @@ func (r *run) observe(ctx context.Context) error {
 	return cmp.Or(ctx.Err(), r.group().Unreachable())
 }
 
-// look reads the run's mesh, which in a restore lacks the nodes that are filled later.
+// look reads the run's mesh. That lacks the nodes that a restore fills later, or that a rebuild leaves out.
 func (r *run) look(ctx context.Context) topology.Observation {
+	if r.Fill.Replace && len(r.absent()) > 0 {
+		return partial.Among(r.lookAround(ctx), r.Observation.Names())
+	}
 	seen := mesh.New(r.Engine, r.Servers).Observe(ctx)
 	if r.Fill.Restore {
 		return restore.Among(seen, r.Observation.Names())
