@@ -64,6 +64,11 @@ func TestUnsentRowsArriveConverted(t *testing.T) {
 		INSERT INTO items SELECT i, i, 'o' FROM generate_series(1, 3) i;
 		CREATE TABLE tags (id int PRIMARY KEY); CREATE SEQUENCE euros;
 		CREATE TABLE keyless (n int); ALTER TABLE keyless REPLICA IDENTITY FULL; INSERT INTO keyless VALUES (1);
+		CREATE TABLE alike (n int); ALTER TABLE alike REPLICA IDENTITY FULL;
+		CREATE SEQUENCE alike_writes; CREATE FUNCTION count_write() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+			PERFORM nextval('public.alike_writes'); RETURN NULL; END $$;
+		CREATE TRIGGER counted AFTER INSERT OR DELETE ON alike FOR EACH ROW EXECUTE FUNCTION count_write();
+		ALTER TABLE alike ENABLE REPLICA TRIGGER counted;
 		CREATE FUNCTION count_euros() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
 			PERFORM nextval('public.euros') WHERE length(to_jsonb(NEW) ->> 'price') < 3; RETURN NULL; END $$;
 		CREATE TRIGGER euros AFTER INSERT OR UPDATE ON items FOR EACH ROW EXECUTE FUNCTION count_euros();
@@ -81,7 +86,7 @@ func TestUnsentRowsArriveConverted(t *testing.T) {
 	c.Exec("n1", `UPDATE items SET name = 'late', price = price + 4 WHERE id < 3;
 		INSERT INTO items VALUES (9, 9, 'late'); INSERT INTO tags VALUES (1)`)
 	c.Exec("n1", `INSERT INTO keyless VALUES (10), (20); UPDATE keyless SET n = n + 1; UPDATE keyless SET n = n + 1;
-		DELETE FROM keyless WHERE n = 22`)
+		DELETE FROM keyless WHERE n = 22; INSERT INTO alike VALUES (1), (1)`)
 	c.Must(c.Mesh.Kill(c.Context(), "n1"))
 	for _, n := range survivors {
 		c.Mesh.Link("n1", n).Sever()
@@ -92,6 +97,8 @@ func TestUnsentRowsArriveConverted(t *testing.T) {
 	c.Exec("n2", "ALTER TABLE items ALTER price TYPE bigint USING price * 100")
 	c.Exec("n2", "ALTER TABLE items DROP draft; ALTER TABLE items RENAME name TO title")
 	c.Exec("n2", "ALTER TABLE keyless ADD m int; UPDATE keyless SET m = -n; ALTER TABLE keyless ALTER m SET NOT NULL")
+	c.Exec("n2", `ALTER TABLE alike ADD token uuid; UPDATE alike SET token = gen_random_uuid();
+		ALTER TABLE alike ALTER token SET NOT NULL`)
 	c.CaughtUp(survivors...)
 	c.Exec("n3", "UPDATE items SET title = 'newer' WHERE id = 2")
 	c.Must(c.Mesh.Node("n1").Start(c.Context()))
@@ -102,4 +109,8 @@ func TestUnsentRowsArriveConverted(t *testing.T) {
 	c.selects("SELECT string_agg(items::text, '' ORDER BY id) FROM items", "(1,501,late)(2,200,newer)(3,300,o)(9,900,late)")
 	c.selects("SELECT is_called FROM euros", "false")
 	c.selects("SELECT string_agg(keyless::text, '' ORDER BY n) FROM keyless", "(3,-3)(12,-12)")
+	// Equal rows arrive with their own tokens, so that no repair follows.
+	c.selects("SELECT string_agg(token::text, '' ORDER BY token) FROM alike",
+		c.Text("n1", "SELECT string_agg(token::text, '' ORDER BY token) FROM alike"))
+	c.selects("SELECT concat(count(DISTINCT token), ' ', (SELECT last_value FROM alike_writes)) FROM alike", "2 2", survivors...)
 }

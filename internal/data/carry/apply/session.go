@@ -194,6 +194,15 @@ func (s *Session) Renamed(ctx context.Context, since int64) ([]topology.TableNam
 	return names, nil
 }
 
+// Read runs a query on the target. No changes may be in flight.
+func (s *Session) Read(ctx context.Context, query db.Statement) (db.Rows, error) {
+	rows, err := db.Query(ctx, s.conn, query.SQL, query.Params...)
+	if err != nil {
+		return nil, s.wrap(err)
+	}
+	return rows, nil
+}
+
 // ForgetTables clears the cache of table definitions.
 func (s *Session) ForgetTables() {
 	clear(s.tables)

@@ -9,6 +9,7 @@ import (
 	"healer/internal/data/carry/apply"
 	"healer/internal/data/server/wal"
 	"healer/internal/data/unique/duplicate"
+	"healer/internal/sql/db"
 	"healer/internal/sql/keyset"
 	"healer/topology"
 )
@@ -88,7 +89,10 @@ func (l *backlogPass) pass(ctx context.Context, stream *wal.Stream, gap Gap, rep
 	l.replay = newReplay(gap, l.session.Target.Node, l.session.Progress(), l.calls, l.calls.Table)
 	l.report = report
 	if gap.Migrated {
-		l.reshaper = &reshaper{source: wal.NewCatalog(stream, gap.Books.Conn), conn: gap.Books.Conn, postponed: map[string]int{}}
+		l.reshaper = &reshaper{
+			source: wal.NewCatalog(stream, gap.Books.Conn), conn: gap.Books.Conn,
+			postponed: map[string]int{}, unused: map[string]db.Rows{},
+		}
 	}
 	err = l.read(ctx, wal.NewReader(stream), l.take)
 	if err == nil {

@@ -41,7 +41,7 @@ func (l *backlogPass) takeFilled(ctx context.Context, b *apply.Table, m *wal.Cha
 	if m.Kind == wal.MsgDelete {
 		return m, nil
 	}
-	got, err := r.readFilled(ctx, b, own.New, filled)
+	got, err := l.readFilled(ctx, b, own.New, filled)
 	if len(got) == 0 && own.Kind == wal.MsgInsert {
 		r.postponed[rowID(b, own.New)]++
 		return nil, err
@@ -50,7 +50,7 @@ func (l *backlogPass) takeFilled(ctx context.Context, b *apply.Table, m *wal.Cha
 		return m, err
 	}
 	for i, at := range filled {
-		own.New[at] = datumOf(got[0][i])
+		own.New[at] = datumOf(got[i])
 	}
 	return &own, nil
 }
@@ -63,8 +63,51 @@ func rowID(b *apply.Table, row wal.Tuple) string {
 	return fmt.Sprint(b.Rel.Table, schema.Digest(values))
 }
 
-// readFilled finds the writer's row by the text of its other columns, which needs no operator or cast of their types.
-func (r *reshaper) readFilled(ctx context.Context, b *apply.Table, row wal.Tuple, filled []int) (db.Rows, error) {
+// readFilled returns the filled values of a writer's row that equals this one in all other columns; nil if there is
+// none. A volatile fill has given each such row its own values. Those that the target lacks are then used once each.
+func (l *backlogPass) readFilled(ctx context.Context, b *apply.Table, row wal.Tuple, filled []int) ([][]byte, error) {
+	r, id := l.reshaper, rowID(b, row)
+	unused, known := r.unused[id]
+	if !known {
+		query := filledQuery(b, row, filled)
+		all, err := db.Query(ctx, r.conn, query.SQL, query.Params...)
+		if err != nil || len(all) == 0 {
+			return nil, err
+		}
+		if !slices.ContainsFunc(all, func(values [][]byte) bool { return schema.Digest(values) != schema.Digest(all[0]) }) {
+			return all[0], nil
+		}
+		unused, err = l.lacking(ctx, query, all)
+		if err != nil {
+			return nil, err
+		}
+	}
+	r.unused[id] = unused[min(1, len(unused)):]
+	if len(unused) == 0 {
+		return nil, nil
+	}
+	return unused[0], nil
+}
+
+// lacking returns the rows that are left after each of the query's rows on the target has cancelled one.
+func (l *backlogPass) lacking(ctx context.Context, query db.Statement, rows db.Rows) (db.Rows, error) {
+	if err := l.target.Drain(ctx); err != nil { // the query needs the connection
+		return nil, err
+	}
+	there, err := l.session.Read(ctx, query)
+	copies := map[string]int{}
+	for _, values := range there {
+		copies[schema.Digest(values)]++
+	}
+	return slices.DeleteFunc(rows, func(values [][]byte) bool {
+		digest := schema.Digest(values)
+		copies[digest]--
+		return copies[digest] >= 0
+	}), err
+}
+
+// filledQuery finds rows by the text of their other columns, which needs no operator or cast of their types.
+func filledQuery(b *apply.Table, row wal.Tuple, filled []int) db.Statement {
 	var names []string
 	for _, at := range filled {
 		names = append(names, b.Rel.Columns[at].Name)
@@ -76,7 +119,6 @@ func (r *reshaper) readFilled(ctx context.Context, b *apply.Table, row wal.Tuple
 		conditions = append(conditions, fmt.Sprintf(same, schema.QuoteIdent(b.Key[i].Name), i+1))
 		values = append(values, row[at].Value())
 	}
-	sql := fmt.Sprintf("SELECT %s FROM %s t WHERE %s LIMIT 1",
-		schema.ColumnList(names), b.Tab.Only(), strings.Join(conditions, " AND "))
-	return db.Query(ctx, r.conn, sql, values...)
+	sql := fmt.Sprintf("SELECT %s FROM %s t WHERE %s", schema.ColumnList(names), b.Tab.Only(), strings.Join(conditions, " AND "))
+	return db.Statement{SQL: sql, Params: values}
 }

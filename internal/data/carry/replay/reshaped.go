@@ -23,6 +23,8 @@ type reshaper struct {
 	added wal.PerRelation[wal.Tuple]
 	// postponed counts the rows without a key whose INSERT waits for their next change; see takeFilled.
 	postponed map[string]int
+	// unused has, for equal rows without a key, the filled values that have yet to reach the target; see readFilled.
+	unused map[string]db.Rows
 }
 
 // Dropping names a table that is about to be dropped or, if Column is set, one of its columns.
