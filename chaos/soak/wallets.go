@@ -68,7 +68,9 @@ func (r *run) judgeWallets(ctx context.Context) {
 		r.violate("unreported", "%d rows are wrong, and no status says so", len(r.out.verdict.Wrong))
 	}
 	r.out.Violations = append(r.out.Violations, r.out.verdict.Violations...)
-	r.out.Violations = append(r.out.Violations, wallets.JudgeReads(r.out.wallets, exposed(r.line.faults()))...)
+	if faults := r.line.faults(); !repairsRows(faults) {
+		r.out.Violations = append(r.out.Violations, wallets.JudgeReads(r.out.wallets, exposed(faults))...)
+	}
 }
 
 // lookAtWallets judges the wallets as they are now, and returns why the cluster is not at rest.
@@ -131,4 +133,14 @@ func exposed(faults []history.FaultRecord) (nodes []string) {
 		}
 	}
 	return nodes
+}
+
+// repairsRows reports whether any node may get a transaction row by row, because no replay can bring it. Spock skips one
+// that has waited for a migration, and a node that has lost a slot while it was down is readmitted.
+func repairsRows(faults []history.FaultRecord) bool {
+	has := func(kind fault.Kind) bool {
+		return slices.ContainsFunc(faults, func(f history.FaultRecord) bool { return f.Kind == string(kind) })
+	}
+	crashed := slices.ContainsFunc(faults, func(f history.FaultRecord) bool { return len(f.Lost) > 0 })
+	return has(fault.Deploy) || has(fault.SlotDrop) && crashed
 }
