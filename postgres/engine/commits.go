@@ -29,6 +29,9 @@ type Commits struct {
 	// Made maps the names of replication origins and marks (Healer's records, stored as replication origins) to the transactions
 	// that created them, if these are in the examined range.
 	Made map[string]uint64
+	// Marking are the server's own transactions that List omits because they have created a mark. They change no row, but
+	// Spock's subscribers may have their timestamps.
+	Marking []Commit
 }
 
 // commitsSQL returns the commits among the newest $1 transaction ids, packed into a bytea. It omits the artificial
@@ -42,8 +45,10 @@ const commitsSQL = `SELECT s.next, s.first >= s.next - $1::bigint,
 			SELECT xmin::text::bigint FROM pg_subscription_rel UNION SELECT xmin::text::bigint FROM pg_replication_origin WHERE roname LIKE 'healer:%')),
 	(SELECT coalesce(jsonb_agg(jsonb_build_object('id', o.roident::bigint, 'name', o.roname,
 		'made', CASE WHEN age(o.xmin) > 0 AND made.id >= greatest(s.first, s.next - $1) AND pg_xact_commit_timestamp(o.xmin) IS NOT NULL
-			THEN made.id END)), '[]')
-		FROM pg_replication_origin o, LATERAL (SELECT s.next - (s.next - o.xmin::text::bigint) % 4294967296) made(id))
+			THEN made.id END,
+		'marked', CASE WHEN o.roname LIKE 'healer:%' AND c.roident = 0 THEN (extract(epoch FROM c.timestamp) * 1000000)::bigint END)), '[]')
+		FROM pg_replication_origin o, LATERAL (SELECT s.next - (s.next - o.xmin::text::bigint) % 4294967296) made(id),
+			LATERAL pg_xact_commit_timestamp_origin(o.xmin) c)
 	FROM ` + stampedRangeSQL + ` s`
 
 const (
@@ -65,6 +70,8 @@ func (e *Engine) Commits(ctx context.Context, n topology.NodeState, newest int64
 		ID   uint32
 		Name string
 		Made uint64
+		// Marked is the commit timestamp, if the server itself has created this as a mark.
+		Marked int64
 	}
 	if err := s.Slow(ctx, commitsSQL, []any{newest}, &out.Next, &out.Exhausted, &packed, &origins); err != nil {
 		return Commits{}, err
@@ -76,6 +83,9 @@ func (e *Engine) Commits(ctx context.Context, n topology.NodeState, newest int64
 			author = authors[o.Name]
 		}
 		by[o.ID], out.Made[o.Name] = Commit{Author: author, Repair: repair}, o.Made
+		if o.Made != 0 && o.Marked != 0 {
+			out.Marking = append(out.Marking, Commit{XID: o.Made, At: o.Marked, Author: n.Name})
+		}
 	}
 	for _, sub := range n.Subscriptions {
 		if sub.Writer != 0 {

@@ -78,12 +78,14 @@ func (r rig) loses(node, sql string) {
 }
 
 // losesNothing: neither a crash nor a promotion under load is a loss, although a DELETE that finds no row leaves no
-// commit timestamp.
+// commit timestamp, and Spock's subscribers get one for a transaction that only creates a mark.
 func losesNothing(r rig) {
 	ctx := r.Context()
 	r.Exec("n1", `SELECT pg_replication_origin_create('unsent'); SELECT pg_replication_origin_session_setup('unsent');
 		BEGIN; DELETE FROM kv WHERE k = 2; COMMIT; SELECT pg_replication_origin_session_reset()`)
 	r.Exec("n2", "DELETE FROM kv WHERE k = 2")
+	r.CaughtUp()
+	r.endsWithAMark()
 	r.confirmed()
 	defer r.write("n2", 100_000)()
 	r.Must(r.Mesh.Kill(ctx, "n1"))
@@ -94,6 +96,19 @@ func losesNothing(r rig) {
 	r.Exec("n1", "INSERT INTO kv VALUES (3, 'n1')")
 	r.wantLacks(1, "")
 	r.wantLacks(1, "", "n3")
+}
+
+// endsWithAMark makes a mark n1's last commit. Spock 5 records its progress a moment later, with that commit's timestamp.
+func (r rig) endsWithAMark() {
+	r.Exec("n1", "SELECT pg_replication_origin_create('healer:test')")
+	at := r.Text("n1", "SELECT pg_xact_commit_timestamp(xmin)::text FROM pg_replication_origin WHERE roname = 'healer:test'")
+	for _, n := range []string{"n2", "n3"} {
+		if pgtest.Value[bool](r.Lab, n, "SELECT count(*) = 1 FROM pg_tables WHERE schemaname = 'spock' AND tablename = 'progress'") {
+			r.within(n+" has recorded its progress", func() bool {
+				return pgtest.Value[bool](r.Lab, n, "SELECT count(*) > 0 FROM spock.progress WHERE pg_xact_commit_timestamp(xmin) = $1::timestamptz", at)
+			})
+		}
+	}
 }
 
 // losesReceived: the hole is found although the apply worker has gone on behind it, also without a third node.

@@ -47,7 +47,7 @@ func (l *attempt) read(ctx context.Context) error {
 	}
 	own, err = l.back(ctx, l.self, func(c engine.Commits) bool { return len(c.List) > 0 && c.List[0].XID <= own.List[0].XID })
 	l.has = make(map[int64]engine.Commit, len(own.List))
-	for _, c := range slices.Backward(own.List) {
+	for _, c := range slices.Backward(slices.Concat(own.List, own.Marking)) {
 		l.has[c.At] = c
 	}
 	return err
