@@ -178,6 +178,35 @@ func TestSpockGetsAMissedRowWithItsParents(t *testing.T) {
 	c.allHave(`SELECT count(*)::text FROM team`, "3")
 }
 
+// The returned node's own agent would supply the row too, so it stays down.
+func TestSpockRejoinSuppliesAMissedRow(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, localpg.Options{Engine: localpg.Spock}, nil)
+	c.script("n2", `INSERT INTO account VALUES (1, 'counter', 0)`)
+	c.CaughtUp()
+	c.alone("n1", `DELETE FROM account`)
+	c.startAll()
+	c.Must(c.Mesh.Kill(t.Context(), "n1"))
+	c.recovered("n2", "n1", "n2", "n3")
+	c.Must(c.stop("n1"))
+	c.Exec("n2", increment)
+	c.Must(c.Mesh.Node("n1").Start(t.Context()))
+	c.selects("SELECT amount FROM account", "1")
+}
+
+// A worker that fails again and again is no fault of the network.
+func TestSpockSumThatBreaksACheckIsNamed(t *testing.T) {
+	t.Parallel()
+	c := pursesOn(t, localpg.Spock)
+	c.alone("n2", "ALTER TABLE purse ADD CHECK (coins >= 0)")
+	c.Mesh.Link("n1", "n2").Cut()
+	c.pay("n1", 1, -60)
+	c.pay("n2", 1, -60)
+	c.Mesh.Link("n1", "n2").Sever()
+	c.Must(c.Mesh.Heal())
+	c.statusHas("n1", "(apply_error)")
+}
+
 // The source's log lacks the changes of a table that was not in its replication set. The lost node has them, and
 // is taken back.
 func TestSpockTakesBackANodeWhoseGapWasRefused(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"time"
 
 	"healer/config"
@@ -21,6 +22,7 @@ import (
 	"healer/internal/workflow/gap"
 	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/member"
+	"healer/internal/workflow/missed"
 	"healer/internal/workflow/recovery"
 	"healer/internal/workflow/rejoin"
 	"healer/internal/workflow/relay"
@@ -215,6 +217,9 @@ func (r *run) recovery() *recovery.Run {
 func (r *run) rejoin() *rejoin.Run {
 	w := rejoin.New(r.Engine, r.gaps(), r.waiter, r)
 	w.Links = r.duplicates
+	r.waiter.Supply = missed.Supplier{
+		Engine: r.Engine, Servers: r.Servers, Seen: r.job.Observation, Repair: r.waiter.Repair, Log: r.Log, Tried: &sync.Map{},
+	}.UnlessLate
 	if r.deliversUnsent() {
 		w.DeliversUnsent = true
 		nodes := append([]string{r.job.Plan.Node}, r.job.Plan.Readers...)

@@ -152,17 +152,8 @@ func (r *readmission) sumsKnown(ctx context.Context) error {
 // supply is for the rows that were inserted while a link was stopped, and that clients update before a pass has
 // copied them.
 func (r *readmission) supply(ctx context.Context, node, subscription string) (bool, error) {
-	n, err := r.waiter.Observe(ctx, node)
-	at := slices.IndexFunc(n.Subscriptions, func(s topology.Subscription) bool { return s.Name == subscription })
-	if err != nil || at < 0 {
-		return false, err
-	}
 	s := missed.Supplier{Engine: r.Engine, Servers: r.Servers, Seen: r.seen, Repair: r.waiter.Repair, Log: r.waiter.Log}
-	res, err := s.Resume(ctx, node, n.Subscriptions[at])
-	if err != nil {
-		s.Log.Warn("cannot insert the rows that an apply worker misses", "node", node, "error", err)
-	}
-	return res.Enabled, nil
+	return s.AtOnce(ctx, node, subscription), nil
 }
 
 // Inspect implements Workflow.

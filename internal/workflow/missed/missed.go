@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"healer/internal/data/compare/rowsync"
@@ -34,6 +35,8 @@ type Supplier struct {
 	Seen    topology.Observation
 	Repair  *repairs.Repair
 	Log     *slog.Logger
+	// Tried is the memory of UnlessLate.
+	Tried *sync.Map
 }
 
 // Result says whether rows were supplied, and whether the subscription is enabled.

@@ -45,7 +45,7 @@ type Waiter struct {
 	// duplicates on that node's links. It may be nil.
 	Paused func(node string) bool
 	// Supply enables a subscription after giving its node the rows that Spock has missed. It is set by a plan during
-	// which replication does not bring such rows.
+	// which the node's agent does not do that.
 	Supply func(ctx context.Context, node, subscription string) (bool, error)
 
 	engine     Engine
