@@ -105,20 +105,41 @@ func TestSpockSumsSurviveAReadmission(t *testing.T) {
 	c.pay("n1", 1, 1)
 	c.pay("n2", 1, 1)
 	c.Must(c.Mesh.Heal())
-	paid := c.keepPaying()
+	paid := c.keepPaying(c.Mesh.Names()...)
 	c.startAll()
 	c.selects("SELECT coins FROM purse WHERE id = 1", "102")
 	c.statusHas()
 	c.selects(purses, fmt.Sprintf("102 998.00, %d 1000.00", 100+paid()))
 }
 
-// keepPaying adds to the second purse on all nodes, until stop returns how much.
-func (c *cluster) keepPaying() (stop func() int64) {
+// The deposed primary loses its unsent payments, also in the purse that never stands still.
+func TestSpockSumsOfADeposedPrimary(t *testing.T) {
+	t.Parallel()
+	c := pursesOn(t, localpg.Spock)
+	c.stopAll()
+	c.cfg.Writers, c.cfg.Primary.Prefer = config.WritersPrimary, []string{"n1", "n2"}
+	c.startWithPrimary()
+	c.Mesh.Link("n1", "n2").Refuse()
+	c.Mesh.Link("n1", "n3").Refuse()
+	c.pay("n1", 1, 1000)
+	c.pay("n1", 2, 1000)
+	c.Must(c.Mesh.Kill(t.Context(), "n1"))
+	c.dropSlots("n2", "n1")
+	c.Must(c.Mesh.Heal())
+	paid := c.keepPaying(c.oneOf("n2", "n3"))
+	c.Must(c.Mesh.Node("n1").Start(t.Context()))
+	c.selects("SELECT coins FROM purse WHERE id = 1", "100")
+	c.statusHas()
+	c.selects(purses, fmt.Sprintf("100 1000.00, %d 1000.00", 100+paid()))
+}
+
+// keepPaying adds to the second purse on these nodes, until stop returns how much.
+func (c *cluster) keepPaying(nodes ...string) (stop func() int64) {
 	ctx, cancel := context.WithCancel(c.Context())
 	var clients sync.WaitGroup
 	var paid atomic.Int64
-	for _, n := range c.Mesh.Nodes() {
-		conn, err := n.Connect(ctx)
+	for _, n := range nodes {
+		conn, err := c.Mesh.Node(n).Connect(ctx)
 		c.Must(err)
 		clients.Go(func() {
 			defer conn.Close(c.Context())

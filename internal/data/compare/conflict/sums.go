@@ -59,7 +59,12 @@ type Account struct {
 	// Unsent is set for a node that may have missed transactions which no WAL shows. The other nodes have all that it
 	// committed before that time.
 	Unsent int64
+	// Deposed is set for a former primary. Its transactions count only if another node has them.
+	Deposed bool
 }
+
+// vouches reports whether an entry shows a client's transaction that belongs to the sum.
+func (a Account) vouches(e Entry) bool { return e.ofClient() && (!a.Deposed || e.By.Author != a.Node) }
 
 // Correction is what has to be added to the sum on one node. Later transactions do not change that.
 type Correction struct {
@@ -136,7 +141,7 @@ func (a *auditor) findTransactions() {
 	own := map[keyset.Stamp]bool{}
 	for _, account := range a.accounts {
 		for _, e := range slices.Concat(account.Entries, account.Later) {
-			if e.ofClient() && e.By.Author == account.Node {
+			if account.vouches(e) && e.By.Author == account.Node {
 				own[e.By] = true
 				a.transactions[e.By] = e
 			}
@@ -148,7 +153,7 @@ func (a *auditor) findTransactions() {
 			switch {
 			case e.Kind == Closed:
 				a.from = max(a.from, e.By.At)
-			case !e.ofClient(), own[e.By]:
+			case !account.vouches(e), own[e.By]:
 			case !seen:
 				a.transactions[e.By] = e
 			case first.Amount.Cmp(e.Amount) != 0:
@@ -208,6 +213,9 @@ func (a Account) awaits(e Entry) bool {
 }
 
 func (a Account) countsFrom() int64 {
+	if a.Deposed {
+		return math.MaxInt64
+	}
 	from := int64(0)
 	if a.Unsent != 0 && a.Since <= a.Unsent {
 		from = math.MaxInt64

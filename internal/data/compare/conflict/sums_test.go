@@ -43,6 +43,7 @@ func TestAuditSum(t *testing.T) {
 	a, b, c, d := deposit("n1", 10, 1), deposit("n2", 11, 1), deposit("n1", 20, 1), deposit("n2", 21, 1)
 	late := func(a *Account) { a.Progress["n1"] = 0 }
 	away := func(a *Account) { a.Unsent = 20 }
+	deposed := func(a *Account) { a.Deposed = true }
 	numbered := func(a *Account) { a.Numbered = true }
 	short := func(a *Account) { a.Since = 15 }
 	for name, test := range map[string]struct {
@@ -84,6 +85,9 @@ func TestAuditSum(t *testing.T) {
 		},
 		"two rows with one number": {
 			[]Account{holds(10, ten.as(Opened)).but(numbered), holds(5, five.as(Opened))}, "n1", "unknown",
+		},
+		"unsent by a deposed primary": {
+			[]Account{holds(111, a, deposit("n1", 15, 10)).but(deposed), holds(106, a, five)}, "", "106 106",
 		},
 		"assigned meanwhile": {[]Account{holds(100, c.as(Closed)), holds(101, b)}, "", "unknown"},
 		"of a lost node, with two amounts": {

@@ -148,7 +148,7 @@ func (t *Compared) accounts(ledgers []ledger) []conflict.Account {
 				progress[provider] = max(progress[provider], ledgers[from].confirmed[origin])
 			}
 		}
-		out[at] = conflict.Account{Node: r.Node, Since: ledgers[at].Since, Progress: progress}
+		out[at] = conflict.Account{Node: r.Node, Since: ledgers[at].Since, Progress: progress, Deposed: t.deposed(at)}
 		begins = max(begins, ledgers[at].Since)
 	}
 	if f := t.fork; f != nil && begins > keyset.MicrosOrUnknown(f.Lacks) {

@@ -20,6 +20,8 @@ import (
 type correction struct {
 	columns, amounts []string
 	span             keyset.Span
+	// assigns is set if later audits must not see what it makes up for. They would restore a deposed primary's amounts.
+	assigns bool
 	// before has the compared columns as they were audited.
 	before [][]byte
 }
@@ -79,7 +81,7 @@ func (v *Verifier) corrections(row *audited) (all []*Decision) {
 
 // correctionOn returns nil if the replica's sums are right.
 func (a *audited) correctionOn(at int) *Decision {
-	c, after := &correction{before: a.values[at]}, slices.Clone(a.values[at])
+	c, after := &correction{before: a.values[at], assigns: a.Table.deposed(at)}, slices.Clone(a.values[at])
 	for i, audit := range a.audits {
 		n := slices.IndexFunc(audit.Corrections, func(c conflict.Correction) bool { return c.At == at })
 		if n < 0 {
@@ -156,7 +158,11 @@ const keepStamp = `pg_catalog.pg_replication_origin_xact_setup($1,
 
 // statement adds the amounts to whatever clients have made of the row meanwhile.
 func (c *correction) statement(r *Replica, key keyset.Key) db.Statement {
-	params := [][]byte{[]byte(db.Correcting(c.span).String()), []byte(db.Timestamp(1))}
+	lsn := db.Correcting(c.span)
+	if c.assigns {
+		lsn = db.RepairDecides
+	}
+	params := [][]byte{[]byte(lsn.String()), []byte(db.Timestamp(1))}
 	var sets [][]byte
 	for i, name := range c.columns {
 		column, _ := r.Tab.Column(name)

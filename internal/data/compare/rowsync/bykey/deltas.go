@@ -40,11 +40,18 @@ func (m *Decision) keeps(column string) bool {
 }
 
 func (v *Verifier) auditsSums(t *Compared) bool {
-	if t.fork != nil && t.fork.Return == conflict.Deposed {
+	if t.readmitsDeposed() && v.postponesSums(t) {
 		return false
 	}
 	return len(t.deltas) > 0 && v.Policy.Source == ""
 }
+
+// readmitsDeposed reports whether a former primary is readmitted. It gets whole rows, which rids it of its own amounts.
+// Only the rows that never stand still for that are audited.
+func (t *Compared) readmitsDeposed() bool { return t.fork != nil && t.fork.Return == conflict.Deposed }
+
+// deposed reports whether a replica is that former primary.
+func (t *Compared) deposed(at int) bool { return t.readmitsDeposed() && t.Names[at] == t.fork.Node }
 
 // postponesSums reports whether two histories are still being reconciled. What each side misses is only certain once
 // they replicate again.
@@ -54,7 +61,7 @@ func (v *Verifier) postponesSums(t *Compared) bool {
 
 // doubtsSums reports whether even equal rows are audited: each side may have added the same amount.
 func (v *Verifier) doubtsSums(t *Compared) bool {
-	return t.fork != nil && v.auditsSums(t) && !v.postponesSums(t)
+	return t.fork != nil && !t.readmitsDeposed() && v.auditsSums(t) && !v.postponesSums(t)
 }
 
 // settleSums audits and corrects the open rows. It returns those of the confirmed ones that still need a verdict.
@@ -68,7 +75,7 @@ func (v *Verifier) settleSums(ctx context.Context, t *Compared, all, confirmed [
 		_, chosen := s.chosen()
 		switch {
 		case s.closed:
-		case chosen, s.holders() < 2:
+		case chosen, s.holders() < 2, t.readmitsDeposed() && s.confirmed():
 			v.doubtCopy(s)
 			if s.confirmed() {
 				left = append(left, s)
