@@ -194,10 +194,12 @@ func TestSpockRejoinSuppliesAMissedRow(t *testing.T) {
 	c.selects("SELECT amount FROM account", "1")
 }
 
-// A worker that fails again and again is no fault of the network.
+// Spock 5.0.11 fails to discard such a transaction, and its worker begins again and again. That is no fault of the network.
 func TestSpockSumThatBreaksACheckIsNamed(t *testing.T) {
 	t.Parallel()
 	c := pursesOn(t, localpg.Spock)
+	c.Exec("n2", "ALTER SYSTEM SET spock.exception_behaviour = transdiscard")
+	c.Exec("n2", "SELECT pg_reload_conf()")
 	c.alone("n2", "ALTER TABLE purse ADD CHECK (coins >= 0)")
 	c.Mesh.Link("n1", "n2").Cut()
 	c.pay("n1", 1, -60)

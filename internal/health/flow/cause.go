@@ -8,6 +8,7 @@ import (
 
 	"healer/postgres/engine"
 	"healer/postgres/pglogical"
+	"healer/postgres/spock"
 	"healer/topology"
 )
 
@@ -112,9 +113,11 @@ func (m *Monitor) cause(ctx context.Context, obs topology.Observation, l link, t
 			return c
 		}
 	}
-	retries := t.sub.Halted || s.lasting < minPulses && now.Sub(s.retried) <= retryWindow
-	// pglogical may take minutes to start a worker again, so an error shows only once.
 	subscriber, _ := obs.Node(l.subscriber)
+	// After some errors Spock's worker ignores the stream until the connection times out, and then begins again.
+	loops := subscriber.Engine == spock.Name && s.retries >= maxRetries && s.last.sender.PID != 0
+	retries := t.sub.Halted || loops || s.lasting < minPulses && now.Sub(s.retried) <= retryWindow
+	// pglogical may take minutes to start a worker again, so an error shows only once.
 	dormant := subscriber.Engine == pglogical.Name && s.last.applier.PID == 0 && s.last.sender.PID == 0
 	if retries || dormant || s.cause.Kind == topology.CauseDuplicateKey { // however long the worker pauses
 		if c, found := m.blocker(ctx, obs, t.flow(l)); found {
