@@ -43,6 +43,8 @@ type Table struct {
 	// anyOrder is set when the key is the only unique constraint, so that changes to different rows can be applied in
 	// any order; see runs.go.
 	anyOrder bool
+	// hasSums is set if it has columns with delta_apply; see sums.go.
+	hasSums bool
 	// guard checks foreign keys. It is nil until it is first needed; see parents.go.
 	guard *integrity.Guard
 }
@@ -51,6 +53,7 @@ type Table struct {
 func NewTable(b *wal.Binding) *Table {
 	return &Table{
 		Binding: b, statements: map[string]*Statement{}, shapes: map[string]*shape{}, anyOrder: b.Tab.Bulk.AnyOrder,
+		hasSums: len(b.Tab.Deltas()) > 0,
 	}
 }
 

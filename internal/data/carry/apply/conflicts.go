@@ -108,7 +108,9 @@ func (a *applier) resolveTable(ctx context.Context, b *Table, ops []*op, rows []
 			break
 		}
 		meeting, why := a.decide(o, rows[i], decisions)
-		a.clashes.rivals.meet(o, rows[i], meeting)
+		if first := a.clashes.rivals.meet(o, rows[i], meeting); first {
+			losers = append(losers, loser{op: o, key: o.key, fate: gate.Overwritten, why: conflict.ByDelta, row: rows[i]})
+		}
 		switch meeting {
 		case conflict.Yields:
 			losers = append(losers, loser{op: o, key: o.key, fate: gate.Discarded, why: why, row: rows[i]})

@@ -46,7 +46,7 @@ func (c *Change) canRun() bool {
 	if c.Raw == nil || c.Moved || c.Table.Whole || len(c.Table.Key) == 0 || schema.Temporal(c.Table.Key) {
 		return false
 	}
-	if c.Kind != wal.MsgInsert && len(c.Table.Tab.Deltas()) > 0 { // the row's commit timestamp may be too old; see sums.go
+	if c.Kind != wal.MsgInsert && c.Table.hasSums { // the row's commit timestamp may be too old; see sums.go
 		return false
 	}
 	switch c.Kind {

@@ -7,6 +7,7 @@ import (
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/repair/gate"
 	"healer/internal/data/server/wal"
+	"healer/internal/sql/keyset"
 	"healer/internal/sql/schema"
 )
 
@@ -16,7 +17,8 @@ import (
 // A change that loses keeps the row's other values. Spock then keeps the row's commit timestamp too, which SQL cannot do.
 // So the row looks like the origin's, and the origin's next change would replace the values that have won. Two things
 // prevent that. The applier remembers the stamp of each row to which it has yielded. And a statement that finds a row
-// which was written after the applier had looked lists it in a setting, which the statements behind it read.
+// which was written after the applier had looked lists it in a setting, which the statements behind it read. Neither
+// outlasts the replay, so a row is saved before it first gets the origin's timestamp.
 
 // listedSQL has the rows that statements have listed, by their rivals.id.
 const listedSQL = "pg_catalog.concat(pg_catalog.current_setting('healer.newer_rows', true))"
@@ -91,7 +93,10 @@ type rivals struct {
 
 // rival is such a row, as it was before the replay added to it.
 type rival struct {
-	version conflict.Version
+	stamp  keyset.Stamp
+	dating conflict.Dating
+	// added is set once the replay has added to it.
+	added bool
 	// undeleted is set if it has won against a DELETE. The origin's next INSERT begins a new sum, so it does not add.
 	undeleted bool
 }
@@ -113,30 +118,34 @@ func (r *rivals) restore(o *op, row *conflict.Version) {
 		return
 	}
 	was, known := r.rows[o.row()]
-	if known && row.Present && row.Stamp.At < was.version.Stamp.At && o.At <= was.version.Stamp.At {
-		row.Stamp, row.Dating = was.version.Stamp, was.version.Dating
+	if known && row.Present && row.Stamp.At < was.stamp.At && o.At <= was.stamp.At {
+		row.Stamp, row.Dating = was.stamp, was.dating
 	}
 }
 
-// meet sets up a change in a table with sums for the row that it meets.
-func (r *rivals) meet(o *op, row conflict.Version, meeting conflict.Meeting) {
-	if o.leftOut || len(o.Table.Tab.Deltas()) == 0 {
-		return
+// meet sets up a change in a table with sums for the row that it meets. It reports whether the change is the first to
+// add to a version that has won.
+func (r *rivals) meet(o *op, row conflict.Version, meeting conflict.Meeting) (first bool) {
+	if o.leftOut || !o.Table.hasSums {
+		return false
 	}
 	key := o.row()
+	was := r.rows[key]
 	// Only an INSERT that is repeated follows a row.
-	if o.st.sums && o.Kind == wal.MsgInsert && (meeting == conflict.Follows || r.rows[key].undeleted) {
+	if o.st.sums && o.Kind == wal.MsgInsert && (meeting == conflict.Follows || was.undeleted) {
 		o.params[o.st.permitAt()+2] = []byte("false")
 	}
 	if meeting != conflict.Yields {
-		return
+		return false
 	}
-	r.rows[key] = rival{version: row, undeleted: o.Kind == wal.MsgDelete}
-	if o.st.sums {
-		o.params[o.st.permitAt()+1] = nil
-	} else {
+	added := was.added && was.stamp == row.Stamp
+	r.rows[key] = rival{stamp: row.Stamp, dating: row.Dating, added: added || o.st.sums, undeleted: o.Kind == wal.MsgDelete}
+	if !o.st.sums {
 		o.leftOut = true // its statement may take the row for the origin's
+		return false
 	}
+	o.params[o.st.permitAt()+1] = nil
+	return !added
 }
 
 // onlyAddsTo reports whether a change differs from a row in nothing but sums, so that it loses no value by yielding.
