@@ -11,6 +11,7 @@ import (
 
 	"healer/config"
 	"healer/internal/setup/hostfiles"
+	"healer/internal/setup/initial"
 	"healer/postgres/conninfo"
 )
 
@@ -234,12 +235,7 @@ func (p plan) text() string {
 	for _, n := range p.Notes {
 		b.WriteString("#   - " + strings.ReplaceAll(n, "\n", " ") + "\n")
 	}
-	fmt.Fprintf(&b, "\ncluster: %s\nengine: %s\nprofile: hands_off    # agents compare, repair and readmit by themselves (docs/configuration.md#profile)\n"+
-		"mode: auto            # observe: report only; advise: run what is approved\n"+
-		"links: {heal: auto}   # report: leave a stopped link to `healer link heal`\n", p.Cluster, p.Engine)
-	if p.Engine == string(config.EngineNative) {
-		b.WriteString("ddl_triggers: true    # event triggers in the database replicate migrations in order with the rows (docs/migrations.md)\n")
-	}
+	fmt.Fprintf(&b, "\ncluster: %s\n%s", p.Cluster, initial.Settings(config.Engine(p.Engine)))
 	b.WriteString(p.settings + "nodes:\n")
 	for _, n := range p.Nodes {
 		fmt.Fprintf(&b, "  # PostgreSQL %s, system identifier %s\n  - name: %s\n    dsn: %s\n    gossip: %s\n    api: %s\n    nats: {client: %s, cluster: %s}\n",
