@@ -40,10 +40,12 @@ func (p Page) Write(w io.Writer) error {
 		g.If(len(p.Violations) > 0, g.Group{h.H2(g.Text("Violations")), p.violations()}),
 		g.Map(p.Skipped, func(s string) g.Node { return htmldoc.Dim(g.Text("Not made: " + s)) }),
 		h.H2(g.Text("Timeline")), timelineOf(p.Run).svg(),
-		h.H2(g.Text("Lag of each pair")),
-		htmldoc.Dim(g.Text("Transactions that a node had not yet, of those that any node had.")), lagOf(p.Run).svg(),
+		g.If(len(p.Run.Samples) > 0, g.Group{
+			h.H2(g.Text("Lag of each pair")),
+			htmldoc.Dim(g.Text("Transactions that a node had not yet, of those that any node had.")), lagOf(p.Run).svg(),
+		}),
 		h.H2(g.Text("Faults")), p.faults(),
-		h.H2(g.Text("Clients")), p.clients(),
+		g.If(len(p.Run.Transactions) > 0, g.Group{h.H2(g.Text("Clients")), p.clients()}),
 		h.H2(g.Text("Losses")), p.healings(),
 		h.H2(g.Text("Events")), p.events(),
 	)

@@ -61,6 +61,8 @@ type Result struct {
 	Releases   int `json:"releases,omitempty"`
 	Retries    int `json:"retries,omitempty"`
 	LateWrites int `json:"late_writes,omitempty"`
+	// Application is what the run has shown about a user's own.
+	Application *Trial `json:"application,omitempty"`
 	// Faults are the kinds of the faults that were made.
 	Faults     []string          `json:"faults"`
 	Violations []check.Violation `json:"violations"`

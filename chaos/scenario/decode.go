@@ -145,8 +145,11 @@ func fieldNames(t reflect.Type) []string {
 
 // scalar sets v from a scalar.
 func (d *decoder) scalar(n ast.Node, v reflect.Value, path string) {
+	if block, is := n.(*ast.LiteralNode); is {
+		n = block.Value
+	}
 	word, ok := n.(ast.ScalarNode)
-	if !ok {
+	if !ok || word.GetValue() == nil {
 		d.bad(n, path, "%q: it must be one word", n)
 		return
 	}

@@ -50,6 +50,8 @@ type Drawing struct {
 	Overlaps bool
 	// Lasting draws, with Primary, a run of that length with a fault Every so often.
 	Lasting, Every time.Duration
+	// Application draws, if it has a client, the faults for a user's own application. Writers and Commit apply.
+	Application Application
 }
 
 // Size draws only the number of nodes and the versions for a seed.
@@ -68,6 +70,8 @@ func (d Drawing) Draw(seed uint64) *Scenario {
 	s.Nodes, s.PG = d.Size(seed)
 	g := &draw{Drawing: d, dice: rand.New(rand.NewPCG(seed, 2)), nodes: NodeNames(s.Nodes)} //nolint:gosec // dice
 	switch {
+	case d.Application.Client != "":
+		g.trial(s)
 	case d.Failovers:
 		s.Name = fmt.Sprintf("failover-%d", seed)
 		g.rewind(s)

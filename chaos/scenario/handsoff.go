@@ -54,7 +54,7 @@ func (s *Scenario) checkHandsOff() (errs []error) {
 	if s.Rivals && !s.HandsOff && !s.Roaming {
 		errs = append(errs, fmt.Errorf("rivals %t: add hands_off: true", s.Rivals))
 	}
-	if s.DDLTriggers && !s.HandsOff && !s.Primary && !s.Roaming { // the DBA of other runs changes each node by itself
+	if s.DDLTriggers && !s.HandsOff && !s.Primary && !s.Roaming && !s.isTrial() { // the DBA of other runs changes each node by itself
 		errs = append(errs, fmt.Errorf("ddl_triggers %t: set hands_off, primary or roaming to true", s.DDLTriggers))
 	}
 	for i, e := range s.Schedule {

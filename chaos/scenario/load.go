@@ -119,7 +119,7 @@ func (s *Scenario) checkLocal() []error {
 			errs = append(errs, fmt.Errorf("schedule[%d].fault %s: %w", i, e.Kind, err))
 		}
 	}
-	return slices.Concat(errs, s.checkPrimary(), s.checkOverlaps(), s.checkChores(), s.checkFailovers(),
+	return slices.Concat(errs, s.checkTrial(), s.checkPrimary(), s.checkOverlaps(), s.checkChores(), s.checkFailovers(),
 		s.checkStalls(), s.checkHandsOff(), s.checkRoaming())
 }
 
@@ -128,6 +128,9 @@ func (s *Scenario) checkStaging(nodes []string) []error {
 	var errs []error
 	if s.RoundTrip != 0 {
 		errs = append(errs, fmt.Errorf("round_trip %s: it needs a local cluster: use link_slow on the proxies", s.RoundTrip))
+	}
+	if s.isTrial() {
+		errs = append(errs, errors.New("application: it needs a local cluster: use `healer chaos replay`"))
 	}
 	ends := slices.Clone(nodes)
 	for i, p := range s.Proxies {

@@ -174,14 +174,14 @@ func (s *Scenario) checkPrimary() (errs []error) {
 			errs = append(errs, fmt.Errorf("primary %t: leave out hands_off, engine, verify, heal_links, readmit and workload", s.Primary))
 		}
 	}
-	if s.Writers != "" && (!s.Primary || s.Writers != allWriters && s.Writers != primaryWriter) {
-		errs = append(errs, fmt.Errorf("writers %q: use all or primary, with primary: true", s.Writers))
+	if s.Writers != "" && (!s.Primary && !s.isTrial() || s.Writers != allWriters && s.Writers != primaryWriter) {
+		errs = append(errs, fmt.Errorf("writers %q: use all or primary, with primary: true or an application", s.Writers))
 	}
-	takesCommit := s.Primary || s.Roaming
+	takesCommit := s.Primary || s.Roaming || s.isTrial()
 	if s.Commit != "" && (!takesCommit || s.Commit != localCommit && s.Commit != quorumCommit) {
-		errs = append(errs, fmt.Errorf("commit %q: use local or quorum, with primary: true or roaming: true", s.Commit))
+		errs = append(errs, fmt.Errorf("commit %q: use local or quorum, with primary: true, roaming: true or an application", s.Commit))
 	}
-	if s.ListHosts && (s.Writers != primaryWriter || s.Commit != quorumCommit) {
+	if s.ListHosts && (s.isTrial() || s.Writers != primaryWriter || s.Commit != quorumCommit) {
 		errs = append(errs, fmt.Errorf("list_hosts %t: add writers: primary and commit: quorum", s.ListHosts))
 	}
 	needPrimary := []fault.Kind{fault.Switchover, fault.HAProxyReload, fault.AgentWipe, fault.Pause}

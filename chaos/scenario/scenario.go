@@ -63,6 +63,9 @@ type Scenario struct {
 	Tutorial bool `yaml:"tutorial,omitempty"`
 	// Savepoints lets the clients of Primary roll back to savepoints.
 	Savepoints bool `yaml:"savepoints,omitempty"`
+	// Application replaces all other clients by a user's own. The agents have that profile too, DDLTriggers, and
+	// the roles of Tutorial. Writers and Commit apply.
+	Application Application `yaml:"application,omitempty"`
 	// Measure has what the agents of a local cluster use read before and after the run.
 	Measure bool `yaml:"measure,omitempty"`
 	// Length is how long the clients write at least; a longer schedule extends it.

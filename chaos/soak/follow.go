@@ -13,6 +13,7 @@ import (
 	"healer/api"
 	"healer/chaos/fault"
 	"healer/chaos/internal/oneserver"
+	"healer/chaos/report"
 	"healer/chaos/scenario"
 	"healer/chaos/workload"
 	"healer/events"
@@ -21,24 +22,59 @@ import (
 	"healer/planner"
 )
 
-// follow starts HAProxy, and prepares the clients that follow the primary through it.
-func (r *run) follow(ctx context.Context) error {
+// followers runs package oneserver, whose clients follow the primary through HAProxy.
+type followers struct {
+	*run
+	clients *oneserver.App
+	history oneserver.History
+	// silent is why they have not written after the last fault.
+	silent error
+}
+
+func prepareFollowers(ctx context.Context, r *run) (application, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.lim.Settle)
+	defer cancel()
 	port, err := r.lab.StartHAProxy(ctx)
-	if err != nil {
-		return err
+	if err == nil && r.s.Tutorial {
+		err = localcluster.Await(ctx, r.telling(r.firstServes))
 	}
-	if r.s.Tutorial {
-		if err := localcluster.Await(ctx, r.telling(r.firstServes)); err != nil {
-			return err
-		}
+	if err != nil {
+		return nil, err
 	}
 	o := oneserver.Options{Port: port, Nodes: r.nodes(), Seed: r.s.Seed, OneWriter: r.s.Writers == "primary", Quorum: r.s.Commit == "quorum"}
 	o.Savepoints = r.s.Savepoints
 	if r.s.ListHosts {
 		o.Hosts = r.lab.AllHosts()
 	}
-	r.followers, err = oneserver.Prepare(ctx, o)
-	return err
+	clients, err := oneserver.Prepare(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	return &followers{run: r, clients: clients}, nil
+}
+
+func (f *followers) start(ctx context.Context) error {
+	f.lim.Vain = max(f.lim.Vain, f.lim.Patience) // a host that has just been started takes a while to return
+	f.clients.Start(context.WithoutCancel(ctx), f.out.Run.Start)
+	f.line.place, f.line.writes = f.place, f.resumed
+	return nil
+}
+
+func (f *followers) outlast(ctx context.Context) { f.silent = f.resumed(ctx) }
+
+func (f *followers) stop(context.Context) {
+	if f.line != nil { // they were started
+		f.clients.Stop()
+	}
+}
+
+func (f *followers) describe(line *report.Result) map[string]any {
+	h := f.history
+	line.Writers, line.Commit = cmp.Or(f.s.Writers, "all"), f.s.Commit
+	line.Transactions, line.Moves, line.Unsent = len(h.Transactions), len(h.Moves), h.Unsent()
+	line.Acknowledged, line.Lost, line.PauseMS = h.Acknowledged(), h.Lost(), h.Pause().Milliseconds()
+	line.AtOnce, line.Rebuilt = atOnce(f.out.Run.Faults), rebuilt(f.out.Run.Events)
+	return map[string]any{"application.json": h}
 }
 
 // firstServes hands the role to the first node, at which the plots aim. On a busy machine another may have been ready
@@ -61,26 +97,23 @@ func (r *run) firstServes(ctx context.Context) error {
 }
 
 // place replaces the roles beside the primary by the nodes that have them now.
-func (r *run) place(f fault.Fault) fault.Fault {
-	nodes := r.lab.Names()
-	primary := slices.Index(nodes, r.followers.Primary())
-	for _, name := range []*string{&f.Node, &f.Peer} {
+func (f *followers) place(next fault.Fault) fault.Fault {
+	nodes := f.lab.Names()
+	primary := slices.Index(nodes, f.clients.Primary())
+	for _, name := range []*string{&next.Node, &next.Peer} {
 		if i := slices.Index([]scenario.Role{scenario.Primary, scenario.Next, scenario.Third}, scenario.Role(*name)); i >= 0 {
 			*name = nodes[(primary+i)%len(nodes)]
 		}
 	}
-	return f
+	return next
 }
 
 // resumed waits until the clients of the primary write again, and returns why they do not.
-func (r *run) resumed(ctx context.Context) error {
-	if r.followers == nil {
-		return nil
-	}
-	since := time.Since(r.out.Run.Start)
-	wrote := r.telling(func(context.Context) error { return r.followers.WroteSince(since) })
-	if err := localcluster.AwaitWithin(ctx, r.lim.Settle, wrote); err != nil {
-		return errors.Join(err, r.whyNoWrites(ctx))
+func (f *followers) resumed(ctx context.Context) error {
+	since := time.Since(f.out.Run.Start)
+	wrote := f.telling(func(context.Context) error { return f.clients.WroteSince(since) })
+	if err := localcluster.AwaitWithin(ctx, f.lim.Settle, wrote); err != nil {
+		return errors.Join(err, f.whyNoWrites(ctx))
 	}
 	return nil
 }
@@ -111,18 +144,23 @@ func rebuilt(all []events.Event) (nodes []string) {
 	return nodes
 }
 
-// judgeFollowers judges what the clients of the primary have seen. Nodes that differ get time to become equal.
+// judge judges what the clients of the primary have seen. Nodes that differ get time to become equal.
 // Unlike in other runs, a question to a person excuses nothing.
-func (r *run) judgeFollowers(ctx context.Context, since time.Time) {
-	if r.followers == nil {
-		return
+func (f *followers) judge(ctx context.Context) {
+	since := time.Now()
+	f.settle(ctx)
+	for _, outage := range f.line.outages {
+		f.violate("available", "%s", outage)
 	}
-	h := &r.out.followed
-	*h = r.followers.Stop()
-	h.Faults = r.line.faults()
-	survivors := slices.DeleteFunc(r.nodes(), func(n workload.Node) bool { return slices.Contains(r.s.Expect.Lost, n.Name) })
-	equal := r.telling(func(ctx context.Context) (err error) {
-		ctx, cancel := context.WithTimeout(ctx, r.lim.Patience)
+	if f.silent != nil {
+		f.violate("resumed", "after the last fault had ended: %v", f.silent)
+	}
+	h := &f.history
+	*h = f.clients.Stop()
+	h.Faults = f.line.faults()
+	survivors := slices.DeleteFunc(f.nodes(), func(n workload.Node) bool { return slices.Contains(f.s.Expect.Lost, n.Name) })
+	equal := f.telling(func(ctx context.Context) (err error) {
+		ctx, cancel := context.WithTimeout(ctx, f.lim.Patience)
 		defer cancel()
 		h.Ends, err = oneserver.Read(ctx, survivors)
 		if err == nil && !h.Equal() {
@@ -131,21 +169,21 @@ func (r *run) judgeFollowers(ctx context.Context, since time.Time) {
 		return err
 	})
 	err := equal(ctx)
-	for err != nil && time.Since(since) < r.lim.Settle+comparing && beat.Sleep(ctx, time.Second) {
+	for err != nil && time.Since(since) < f.lim.Settle+comparing && beat.Sleep(ctx, time.Second) {
 		err = equal(ctx)
 	}
-	r.out.status = r.statusText(ctx)
-	if strings.Contains(r.out.status, question) {
-		r.out.Run.NeedsPerson = append(r.out.Run.NeedsPerson, question)
+	f.out.status = f.statusText(ctx)
+	if strings.Contains(f.out.status, question) {
+		f.out.Run.NeedsPerson = append(f.out.Run.NeedsPerson, question)
 	}
-	if !h.Equal() && strings.Contains(r.out.status, oneserver.Namespace+".") {
-		r.out.Run.NeedsPerson = append(r.out.Run.NeedsPerson, "named_rows")
+	if !h.Equal() && strings.Contains(f.out.status, oneserver.Namespace+".") {
+		f.out.Run.NeedsPerson = append(f.out.Run.NeedsPerson, "named_rows")
 	}
 	if h.Ends == nil {
-		r.violate("settled", "the clients' tables cannot be read: %v", cmp.Or(err, ctx.Err()))
+		f.violate("settled", "the clients' tables cannot be read: %v", cmp.Or(err, ctx.Err()))
 		return
 	}
 	for _, v := range oneserver.Judge(*h) {
-		r.violate(v.Checker, "%s", v.Detail)
+		f.violate(v.Checker, "%s", v.Detail)
 	}
 }

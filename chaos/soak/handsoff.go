@@ -3,20 +3,17 @@ package soak
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"healer/chaos/fault"
 	"healer/chaos/history"
 	"healer/chaos/internal/app"
-	"healer/chaos/internal/wallets"
+	"healer/chaos/report"
 	"healer/internal/concurrent/beat"
-	"healer/internal/lab/localcluster"
-	"healer/internal/lab/localpg"
 )
 
 const (
@@ -32,74 +29,77 @@ const (
 	maxWrong = 10
 )
 
-// awaitTriggers waits until every node records its schema changes, if the scenario asks for that.
-func (r *run) awaitTriggers(ctx context.Context) error {
-	if !r.s.DDLTriggers {
-		return nil
-	}
-	return localcluster.Await(ctx, r.telling(func(ctx context.Context) error {
-		for _, n := range r.nodes() {
-			if active, err := localpg.Value[bool](ctx, n.On, `select healer_ddl.active()`); !active {
-				return errors.Join(fmt.Errorf("the event triggers that replicate DDL did not become active on %s in time; see its agent's log", n.Name), err)
-			}
-		}
-		return nil
-	}))
+// everyday runs package app beside the ordinary clients.
+type everyday struct {
+	ordinary
+	app    *app.App
+	record app.Record
 }
 
-// startApp starts the application of a hands-off run.
-func (r *run) startApp(ctx context.Context) (err error) {
-	if !r.s.HandsOff {
-		return nil
+func prepareEveryday(ctx context.Context, r *run) (application, error) {
+	return &everyday{ordinary: ordinary{run: r}}, r.stock(ctx, app.Stock())
+}
+
+func (e *everyday) start(ctx context.Context) (err error) {
+	if err := e.ordinary.start(ctx); err != nil {
+		return err
 	}
-	if hasWallets(r.s) {
-		o := wallets.Options{Nodes: r.nodes(), Lost: r.s.Expect.Lost, Seed: r.s.Seed, Start: r.out.Run.Start}
-		r.wallets = wallets.Start(context.WithoutCancel(ctx), o)
-		return nil
-	}
-	r.app, err = app.Start(context.WithoutCancel(ctx), app.Options{Nodes: r.nodes(), Seed: r.s.Seed, Start: r.out.Run.Start, Rivals: r.s.Rivals})
+	o := app.Options{Nodes: e.nodes(), Seed: e.s.Seed, Start: e.out.Run.Start, Rivals: e.s.Rivals}
+	e.app, err = app.Start(context.WithoutCancel(ctx), o)
+	e.line.world = struct {
+		fault.World
+		fault.Application
+		*app.App
+	}{e.lab, e.work, e.app}
 	return err
 }
 
-// converge waits until the cluster is healthy and the application's rows are right. Then, or when the time
-// is up, each row must be as its last writer left it, or be named in the status.
-func (r *run) converge(ctx context.Context) {
-	if r.app == nil {
-		return
+func (e *everyday) stop(ctx context.Context) {
+	if e.app != nil {
+		e.record = e.app.Stop()
 	}
-	record, end := r.app.Stop(), time.Now().Add(r.lim.Settle+comparing)
-	r.out.app = record
+	e.ordinary.stop(ctx)
+}
+
+func (e *everyday) describe(*report.Result) map[string]any {
+	return map[string]any{"application.json": e.record}
+}
+
+// judge waits until the cluster is healthy and the application's rows are right. Then, or when the time
+// is up, each row must be as its last writer left it, or be named in the status.
+func (e *everyday) judge(ctx context.Context) {
+	end := time.Now().Add(e.lim.Settle + comparing)
 	var wrong []app.Wrong
-	rests := r.telling(func(ctx context.Context) (err error) {
-		wrong, err = r.judgeApp(ctx, record)
+	rests := e.telling(func(ctx context.Context) (err error) {
+		wrong, err = e.wrongRows(ctx)
 		if err == nil && len(wrong) > 0 {
 			err = fmt.Errorf("%d rows are wrong, such as %s", len(wrong), wrong[0])
 		}
-		return cmp.Or(err, r.lab.Healthy(ctx))
+		return cmp.Or(err, e.lab.Healthy(ctx))
 	})
 	for rests(ctx) != nil && time.Now().Before(end) && beat.Sleep(ctx, time.Second) {
-		said := r.statusText(ctx)
-		if r.s.Rivals && strings.Contains(said, question) {
-			r.answer(ctx)
+		said := e.statusText(ctx)
+		if e.s.Rivals && strings.Contains(said, question) {
+			e.answer(ctx)
 		}
 		if strings.Contains(said, inDoubt) && !slices.ContainsFunc(wrong, func(w app.Wrong) bool { return !names(said, w) }) {
 			break // only a person ends that
 		}
 	}
-	said := r.statusText(ctx)
-	r.out.status = said
+	said := e.statusText(ctx)
+	e.out.status = said
 	unnamed := slices.DeleteFunc(slices.Clone(wrong), func(w app.Wrong) bool { return names(said, w) })
 	if strings.Contains(said, unconverted) { // also if the rows happen to be right: only a person can tell
-		r.out.Run.NeedsPerson = []string{unconverted}
+		e.out.Run.NeedsPerson = []string{unconverted}
 	} else if len(unnamed) < len(wrong) {
-		r.out.Run.NeedsPerson = []string{"named_rows"}
+		e.out.Run.NeedsPerson = []string{"named_rows"}
 	}
 	for i, w := range unnamed {
 		if i == maxWrong {
-			r.violate("converged", "and %d more", len(unnamed)-i)
+			e.violate("converged", "and %d more", len(unnamed)-i)
 			break
 		}
-		r.violate("converged", "%s", w)
+		e.violate("converged", "%s", w)
 	}
 }
 
@@ -114,31 +114,18 @@ func names(status string, w app.Wrong) bool {
 	})
 }
 
-func (r *run) judgeApp(ctx context.Context, record app.Record) ([]app.Wrong, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.lim.Patience)
+func (e *everyday) wrongRows(ctx context.Context) ([]app.Wrong, error) {
+	ctx, cancel := context.WithTimeout(ctx, e.lim.Patience)
 	defer cancel()
 	var all []app.State
-	for _, n := range r.nodes() {
+	for _, n := range e.nodes() {
 		s, err := app.Read(ctx, n)
 		if err != nil {
 			return []app.Wrong{{Detail: err.Error()}}, err
 		}
 		all = append(all, s)
 	}
-	return app.Judge(record, all), nil
-}
-
-// statusText returns the statuses of all agents that answer, as JSON with one value a line.
-func (r *run) statusText(ctx context.Context) string {
-	var text strings.Builder
-	out := json.NewEncoder(&text)
-	out.SetIndent("", " ")
-	for _, n := range r.lab.Names() {
-		if s, err := r.lab.Cluster().Status(ctx, n); err == nil {
-			_ = out.Encode(s) // it has just been decoded
-		}
-	}
-	return text.String()
+	return app.Judge(e.record, all), nil
 }
 
 // answer chooses between rivals, as the operator. If the command fails, the question stays and is answered again.

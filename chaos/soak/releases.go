@@ -17,23 +17,23 @@ const fencedRows = "fenced_rows"
 
 // awaitReleases waits until the releases of the roaming clients have committed, and returns when the last fault or
 // release has ended. The clients then slow down, which makes the rest of the run cheaper.
-func (r *run) awaitReleases(ctx context.Context, lastFault time.Duration) time.Duration {
+func (r *roamers) awaitReleases(ctx context.Context, lastFault time.Duration) time.Duration {
 	err := r.poll(ctx, time.Now().Add(healthyWithin), func(context.Context) (err error) {
-		r.out.attempts, err = r.roamers.Released()
+		r.attempts, err = r.clients.Released()
 		return err
 	})
 	if err != nil {
 		r.violate("under_load", "%s after the last fault had ended: %v", healthyWithin, err)
 	}
-	if err != nil || len(r.out.attempts) == 0 {
+	if err != nil || len(r.attempts) == 0 {
 		return lastFault
 	}
-	r.roamers.Ease()
-	return max(lastFault, r.out.attempts[len(r.out.attempts)-1].Ended)
+	r.clients.Ease()
+	return max(lastFault, r.attempts[len(r.attempts)-1].Ended)
 }
 
 // doubts returns the reasons of all agents if they report rows in doubt and nothing else.
-func (r *run) doubts(ctx context.Context) string {
+func (r *roamers) doubts(ctx context.Context) string {
 	var reasons []string
 	err := r.lab.Cluster().Reports(ctx, func(s api.Status) error {
 		reasons = append(reasons, s.Reasons...)
@@ -46,7 +46,7 @@ func (r *run) doubts(ctx context.Context) string {
 }
 
 // orDoubts returns a condition that also holds when Healer keeps asking a person to check rows, and records that.
-func (r *run) orDoubts(healthy func(context.Context) error) func(context.Context) error {
+func (r *roamers) orDoubts(healthy func(context.Context) error) func(context.Context) error {
 	since := time.Now()
 	return func(ctx context.Context) error {
 		err := healthy(ctx)
@@ -68,9 +68,9 @@ func (r *run) orDoubts(healthy func(context.Context) error) func(context.Context
 }
 
 // judgeReleases compares the nodes' schemas, and finds out who wrote the rows in doubt.
-func (r *run) judgeReleases(ctx context.Context) {
-	r.out.attempts, _ = r.roamers.Released() // awaitReleases has reported the error
-	if roaming.OnlyFenced(r.doubted, r.out.roamed.LateWrites(r.out.attempts)) {
+func (r *roamers) judgeReleases(ctx context.Context) {
+	r.attempts, _ = r.clients.Released() // awaitReleases has reported the error
+	if roaming.OnlyFenced(r.doubted, r.history.LateWrites(r.attempts)) {
 		r.out.Run.NeedsPerson = []string{fencedRows}
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.lim.Patience)
@@ -80,19 +80,19 @@ func (r *run) judgeReleases(ctx context.Context) {
 	}
 }
 
-func (r *run) sameShape(ctx context.Context) error {
+func (r *roamers) sameShape(ctx context.Context) error {
 	return r.alike(ctx, `md5(string_agg(line, ',' order by line))`, roaming.Shape)
 }
 
-func (o Outcome) countReleases(line *report.Result) {
-	for _, a := range o.attempts {
+func (r *roamers) countReleases(line *report.Result) {
+	for _, a := range r.attempts {
 		if a.Outcome == history.Committed {
 			line.Releases++
 		} else {
 			line.Retries++
 		}
 	}
-	for _, w := range o.roamed.LateWrites(o.attempts) {
+	for _, w := range r.history.LateWrites(r.attempts) {
 		line.LateWrites++
 		if w.Fenced {
 			line.Unsent++

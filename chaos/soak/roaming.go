@@ -1,6 +1,7 @@
 package soak
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,8 +12,9 @@ import (
 
 	"healer/api"
 	"healer/chaos/check"
+	"healer/chaos/fault"
 	"healer/chaos/internal/roaming"
-	"healer/internal/concurrent/beat"
+	"healer/chaos/report"
 	"healer/internal/lab/localcluster"
 )
 
@@ -29,6 +31,11 @@ const (
 type agents struct {
 	cluster *localcluster.Cluster
 	client  *http.Client
+}
+
+func (r *run) agents() agents {
+	transport := &http.Transport{MaxIdleConnsPerHost: 32, IdleConnTimeout: r.lim.Patience}
+	return agents{r.lab.Cluster(), &http.Client{Transport: transport, Timeout: 2 * time.Second}}
 }
 
 func (a agents) Writable(ctx context.Context, node string) bool {
@@ -48,21 +55,53 @@ func (a agents) Failed(ctx context.Context, node string) (failed []string) {
 	return failed
 }
 
-// roam starts the clients that write from node to node.
-func (r *run) roam(ctx context.Context) {
-	transport := &http.Transport{MaxIdleConnsPerHost: 32, IdleConnTimeout: r.lim.Patience}
-	r.roamers = roaming.Start(context.WithoutCancel(ctx), roaming.Options{
-		Nodes: r.nodes(), Quorum: r.s.Commit == "quorum", Seed: r.s.Seed, Start: r.out.Run.Start,
-		Agents: agents{r.lab.Cluster(), &http.Client{Transport: transport, Timeout: 2 * time.Second}},
-	})
+// roamers runs package roaming, whose clients write from node to node.
+type roamers struct {
+	*run
+	clients *roaming.App
+	history roaming.History
+	// healthyAfter is the time from the last fault to health under their load.
+	healthyAfter time.Duration
+	// attempts are those to migrate their tables.
+	attempts []roaming.Attempt
+	// doubted is what the agents keep saying about their rows in doubt.
+	doubted string
 }
 
-// healUnderLoad lets the roaming clients go on until all of them write, the cluster is healthy, and they have written
-// enough.
-func (r *run) healUnderLoad(ctx context.Context) {
-	if r.roamers == nil {
-		return
+func prepareRoamers(_ context.Context, r *run) (application, error) { return &roamers{run: r}, nil }
+
+func (r *roamers) start(ctx context.Context) error {
+	r.lim.Vain = max(r.lim.Vain, healthyWithin/2) // for a rejoin under load
+	r.clients = roaming.Start(context.WithoutCancel(ctx), roaming.Options{
+		Nodes: r.nodes(), Quorum: r.s.Commit == "quorum", Seed: r.s.Seed, Start: r.out.Run.Start, Agents: r.agents(),
+	})
+	if !r.s.HandsOff { // whose application would get the releases
+		r.line.world = struct {
+			fault.World
+			*roaming.App
+		}{r.lab, r.clients}
 	}
+	return nil
+}
+
+func (r *roamers) stop(context.Context) {
+	if r.clients != nil {
+		r.clients.Stop()
+	}
+}
+
+func (r *roamers) describe(line *report.Result) map[string]any {
+	c := r.history.Count()
+	line.Commit = cmp.Or(r.s.Commit, "local")
+	line.Transactions += c.Transactions
+	line.Acknowledged, line.Handovers, line.Moves = c.Acknowledged, c.Handovers, c.Moves
+	line.HealthyMS, line.Rebuilt = r.healthyAfter.Milliseconds(), rebuilt(r.out.Run.Events)
+	r.countReleases(line)
+	return map[string]any{"roaming.json": r.history, "releases.json": r.attempts}
+}
+
+// outlast lets the clients go on until all of them write, the cluster is healthy, and they have written enough.
+func (r *roamers) outlast(ctx context.Context) {
 	var lastFault time.Duration
 	for _, f := range r.line.faults() {
 		lastFault = max(lastFault, f.Until)
@@ -71,9 +110,9 @@ func (r *run) healUnderLoad(ctx context.Context) {
 	since := r.out.Run.Start.Add(lastFault)
 	healthy := r.orDoubts(r.lab.Healthy)
 	err := r.poll(ctx, since.Add(healthyWithin), func(ctx context.Context) error {
-		return errors.Join(r.roamers.WroteSince(lastFault), healthy(ctx))
+		return errors.Join(r.clients.WroteSince(lastFault), healthy(ctx))
 	})
-	r.out.healthyAfter = time.Since(since)
+	r.healthyAfter = time.Since(since)
 	r.out.status = r.statusText(ctx)
 	if err != nil {
 		r.violate("under_load", "%s after the last fault had ended: %v", healthyWithin, err)
@@ -97,13 +136,13 @@ func (r *run) healUnderLoad(ctx context.Context) {
 }
 
 // settleRivals plants a duplicate if the scenario has one, and answers Healer's question about it.
-func (r *run) settleRivals(ctx context.Context) error {
-	if !r.s.Rivals || r.app != nil {
+func (r *roamers) settleRivals(ctx context.Context) error {
+	if !r.s.Rivals || r.s.HandsOff {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.lim.Settle)
 	defer cancel()
-	if err := r.roamers.PlantRivals(ctx); err != nil {
+	if err := r.clients.PlantRivals(ctx); err != nil {
 		return err
 	}
 	return r.poll(ctx, time.Now().Add(healthyWithin), func(ctx context.Context) error {
@@ -114,32 +153,20 @@ func (r *run) settleRivals(ctx context.Context) error {
 	})
 }
 
-func (r *run) wroteEnough(context.Context) error {
+func (r *roamers) wroteEnough(context.Context) error {
 	least := leastWrites
-	if len(r.out.attempts) > 0 { // these runs have one plot instead of three
+	if len(r.attempts) > 0 { // these runs have one plot instead of three
 		least /= 4
 	}
-	if n := r.roamers.History().Count().Acknowledged; n < least {
+	if n := r.clients.History().Count().Acknowledged; n < least {
 		return fmt.Errorf("only %d writes were acknowledged, and a run needs %d", n, least)
 	}
 	return nil
 }
 
-// poll tries a condition until it holds, and begins no further try after the deadline.
-func (r *run) poll(ctx context.Context, deadline time.Time, cond func(context.Context) error) error {
-	cond = r.telling(cond)
-	err := cond(ctx)
-	for err != nil && beat.Sleep(ctx, pollHealth) && time.Now().Before(deadline) {
-		err = cond(ctx)
-	}
-	return err
-}
-
-// judgeRoamers judges the roaming clients' rows. Wrong ones get time to be repaired, unless the run has failed anyway.
-func (r *run) judgeRoamers(ctx context.Context) {
-	if r.roamers == nil {
-		return
-	}
+// judge judges the roaming clients' rows. Wrong ones get time to be repaired, unless the run has failed anyway.
+func (r *roamers) judge(ctx context.Context) {
+	r.settle(ctx)
 	limit := r.lim.Settle
 	if len(r.out.Violations) > 0 || r.doubted != "" {
 		limit = releaseTime
@@ -148,11 +175,11 @@ func (r *run) judgeRoamers(ctx context.Context) {
 	err := r.poll(ctx, time.Now().Add(limit), func(ctx context.Context) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, r.lim.Patience)
 		defer cancel()
-		r.out.roamed, err = r.roamers.Read(ctx)
+		r.history, err = r.clients.Read(ctx)
 		if err != nil {
 			return err
 		}
-		found = roaming.Judge(r.out.roamed)
+		found = roaming.Judge(r.history)
 		final := slices.ContainsFunc(found, func(v check.Violation) bool { return v.Checker == roaming.LostWrite })
 		if len(found) == 0 || final {
 			return nil

@@ -9,20 +9,17 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 
 	"healer/chaos/check"
 	"healer/chaos/fault"
-	"healer/chaos/internal/app"
 	"healer/chaos/internal/chaoslab"
-	"healer/chaos/internal/oneserver"
-	"healer/chaos/internal/roaming"
-	"healer/chaos/internal/wallets"
+	"healer/chaos/internal/userapp"
 	"healer/chaos/report"
 	"healer/chaos/scenario"
 	"healer/chaos/workload"
@@ -184,21 +181,16 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 	if s.Verify || s.HealLinks {
 		schema = append(schema, fault.DriftSchema()...)
 	}
-	if hasWallets(s) {
-		schema = append(schema, wallets.Schema()...)
-	} else if s.HandsOff {
-		schema = append(schema, app.Schema()...)
+	for _, kind := range applicationKinds(s) {
+		schema = append(schema, kind.schema()...)
 	}
-	if s.Primary {
-		schema = append(schema, oneserver.Schema()...)
-	}
-	if s.Roaming {
-		schema = append(schema, roaming.Schema()...)
+	if s.Tutorial {
+		schema = append(schema, chaoslab.RefusalSchema()...)
 	}
 	k.lab, err = chaoslab.Start(ctx, chaoslab.Options{
 		Nodes: s.Nodes, Majors: s.PG, Engine: s.Engine, Settings: settings(s), Program: k.o.Program, Dir: dir, Env: k.o.Env, Log: k.o.Log,
 		Epoch: s.Epoch, Schema: schema, Conf: workload.Settings(), Standbys: s.Standbys(), FailoverGrace: s.FailoverGrace, OwnRoles: s.HealLinks, Front: s.Primary,
-		Tutorial: s.Tutorial,
+		Tutorial: s.Tutorial || isTrial(s),
 	})
 	return err
 }
@@ -212,7 +204,7 @@ func (k *labCache) draw(ctx context.Context, seed uint64) (*scenario.Scenario, e
 	}
 	like := &scenario.Scenario{Engine: d.Engine, Verify: d.Verify, HandsOff: d.HandsOff, DDLTriggers: d.Deploys, Epoch: d.Epoch(seed)}
 	like.Nodes, like.PG = d.Size(seed)
-	if d.Primary || d.Roaming {
+	if d.Primary || d.Roaming || d.Application.Client != "" {
 		like = d.Draw(seed) // for its settings
 	}
 	l, err := k.get(ctx, like)
@@ -229,12 +221,12 @@ func (k *labCache) play(ctx context.Context, s *scenario.Scenario) (report.Resul
 	if ctx.Err() != nil {
 		return line, context.Cause(ctx) // the result is due to the interruption
 	}
-	if err != nil || !unsettled(line) {
+	if err != nil || !unsettled(line) && !isTrial(s) { // whose report is wanted in any case
 		return line, err
 	}
 	line.Kept = filepath.Join(k.o.Keep, s.Name)
 	if err := keep(line.Kept, s, out, line, k.lab); err != nil {
-		return line, fmt.Errorf("save the files of the failed run: %w", err)
+		return line, fmt.Errorf("save the files of the run: %w", err)
 	}
 	k.close() // other runs must not use what a failure has left
 	return line, nil
@@ -284,6 +276,9 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 			k.close()
 			continue
 		}
+		if errors.Is(err, userapp.ErrCommand) { // every other run would fail too
+			return out, report.Result{}, err
+		}
 		program := l.Build(ctx)
 		line := report.Result{
 			Version: program.Version, Revision: program.Revision, Configuration: settings(s), Cores: runtime.NumCPU(),
@@ -292,24 +287,9 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 			RTOMS: out.RTO, Healings: out.Healings, Transactions: len(out.Run.Transactions), TookMS: time.Since(begin).Milliseconds(), Load: chaoslab.Load(), Skipped: out.Skipped,
 			UsedBefore: out.before, UsedAfter: out.after,
 		}
-		if h := out.followed; s.Primary {
-			line.Writers, line.Transactions, line.Moves, line.Unsent = cmp.Or(s.Writers, "all"), len(h.Transactions), len(h.Moves), h.Unsent()
-			line.Commit, line.Acknowledged, line.Lost, line.PauseMS = s.Commit, h.Acknowledged(), h.Lost(), h.Pause().Milliseconds()
-			line.AtOnce = atOnce(out.Run.Faults)
-			line.Rebuilt = rebuilt(out.Run.Events)
-		}
-		if s.Roaming {
-			c := out.roamed.Count()
-			line.Commit = cmp.Or(s.Commit, "local")
-			line.Transactions += c.Transactions
-			line.Acknowledged, line.Handovers, line.Moves = c.Acknowledged, c.Handovers, c.Moves
-			out.countReleases(&line)
-			line.HealthyMS = out.healthyAfter.Milliseconds()
-			line.Rebuilt = rebuilt(out.Run.Events)
-		}
-		if hasWallets(s) {
-			line.Transactions = len(out.wallets.Transactions)
-			line.Acknowledged, line.Unsent = out.verdict.Acknowledged, out.verdict.Unsent
+		out.files = map[string]any{}
+		for _, a := range out.apps {
+			maps.Copy(out.files, a.describe(&line))
 		}
 		for _, n := range l.Mesh().Nodes() {
 			line.Majors = append(line.Majors, n.Major())
@@ -347,26 +327,16 @@ func keep(dir string, s *scenario.Scenario, out Outcome, line report.Result, l *
 	}
 	errs := []error{write(filepath.Join(dir, "scenario.yaml"), s)}
 	files := map[string]any{"run.json": out.Run, "result.json": line}
-	if hasWallets(s) {
-		files["application.json"] = out.wallets
-		wrong := strings.Join(out.verdict.Wrong, "\n") + "\n"
-		errs = append(errs, os.WriteFile(filepath.Join(dir, "wrong.txt"), []byte(wrong), 0o600))
-	} else if s.HandsOff {
-		files["application.json"] = out.app
-	}
-	if s.Primary {
-		files["application.json"] = out.followed
-	}
-	if s.Roaming {
-		files["roaming.json"] = out.roamed
-		files["releases.json"] = out.attempts
+	maps.Copy(files, out.files)
+	if handsOff(s) {
+		files["statuses.json"] = out.status
 	}
 	for name, what := range files {
 		b, err := json.Marshal(what)
+		if text, is := what.(string); is {
+			b = []byte(text)
+		}
 		errs = append(errs, err, os.WriteFile(filepath.Join(dir, name), b, 0o600))
-	}
-	if handsOff(s) {
-		errs = append(errs, os.WriteFile(filepath.Join(dir, "statuses.json"), []byte(out.status), 0o600))
 	}
 	errs = append(errs, writePage(filepath.Join(dir, "report.html"), s, out, line))
 	if l == nil {
@@ -398,6 +368,9 @@ func writePage(path string, s *scenario.Scenario, out Outcome, line report.Resul
 			{"The same faults again", "healer chaos replay " + filepath.Join(filepath.Dir(path), "scenario.yaml")},
 		},
 	}
+	if line.Application != nil {
+		p.Facts = append(line.Application.Verdict(), p.Facts...)
+	}
 	if line.Load > 0 {
 		p.Facts = append(p.Facts, [2]string{"Load of the machine at its end", fmt.Sprint(line.Load)})
 	}
@@ -419,7 +392,7 @@ func copyFile(from, to string) error {
 }
 
 // handsOff reports whether the agents have that profile, under an application that needs a new cluster.
-func handsOff(s *scenario.Scenario) bool { return s.HandsOff || s.Primary || s.Roaming }
+func handsOff(s *scenario.Scenario) bool { return s.HandsOff || s.Primary || s.Roaming || isTrial(s) }
 
 // settings are the lines of the cluster's file that a scenario asks for.
 func settings(s *scenario.Scenario) (lines string) {
@@ -435,8 +408,11 @@ func settings(s *scenario.Scenario) (lines string) {
 	if s.DDLTriggers {
 		lines += "ddl_triggers: true\n"
 	}
-	if s.Tutorial {
-		lines += "roles: {follow: true}\nschema: {trust: [app]}\nslots: {max_bytes: 10GiB}\n"
+	if s.Tutorial || isTrial(s) {
+		lines += "schema: {trust: [app]}\nslots: {max_bytes: 10GiB}\n"
+		if s.Writers == "primary" {
+			lines += "roles: {follow: true}\n"
+		}
 	}
 	if s.HasAbsence() { // the survivors' histories must not reach back to it either
 		lines += fmt.Sprintf("slots: {max_bytes: %dMiB}\nhistory: {max_bytes: %dMiB}\nrecovery: {rebuild_after: 2s}\n", fault.SlotLimitMiB, fault.SlotLimitMiB)

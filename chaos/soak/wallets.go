@@ -14,6 +14,7 @@ import (
 	"healer/chaos/fault"
 	"healer/chaos/history"
 	"healer/chaos/internal/wallets"
+	"healer/chaos/report"
 	"healer/chaos/scenario"
 )
 
@@ -26,6 +27,42 @@ var errUndecided = errors.New("the status reports undecided rows")
 // hasWallets reports whether a scenario's application is that of package wallets.
 func hasWallets(s *scenario.Scenario) bool { return s.HandsOff && s.Engine == fault.Spock }
 
+// purses runs package wallets.
+type purses struct {
+	*run
+	wallets *wallets.App
+	history wallets.History
+	verdict wallets.Verdict
+}
+
+func prepareWallets(ctx context.Context, r *run) (application, error) {
+	return &purses{run: r}, r.stock(ctx, wallets.Stock())
+}
+
+func (p *purses) start(ctx context.Context) error {
+	o := wallets.Options{Nodes: p.nodes(), Lost: p.s.Expect.Lost, Seed: p.s.Seed, Start: p.out.Run.Start}
+	p.wallets = wallets.Start(context.WithoutCancel(ctx), o)
+	p.line.world = struct {
+		fault.World
+		*wallets.App
+	}{p.lab, p.wallets}
+	return nil
+}
+
+func (*purses) outlast(context.Context) {}
+
+func (p *purses) stop(context.Context) {
+	if p.wallets != nil {
+		p.wallets.Stop()
+	}
+}
+
+func (p *purses) describe(line *report.Result) map[string]any {
+	line.Transactions = len(p.history.Transactions)
+	line.Acknowledged, line.Unsent = p.verdict.Acknowledged, p.verdict.Unsent
+	return map[string]any{"application.json": p.history, "wrong.txt": strings.Join(p.verdict.Wrong, "\n") + "\n"}
+}
+
 // finding is the gist of one look at the statuses and the wallets.
 type finding struct{ rests, undecided, right bool }
 
@@ -37,17 +74,14 @@ func (f finding) final(lasted time.Duration) bool {
 	return (f.rests || f.undecided) && lasted > secondThoughts
 }
 
-// judgeWallets waits until the agents have had their last word, or the time is up. Nobody helps them.
-func (r *run) judgeWallets(ctx context.Context) {
-	if r.wallets == nil {
-		return
-	}
+// judge waits until the agents have had their last word, or the time is up. Nobody helps them.
+func (p *purses) judge(ctx context.Context) {
 	var last finding
 	var unrest error
 	changed := time.Now()
-	_ = r.poll(ctx, changed.Add(r.lim.Settle), func(ctx context.Context) error { // the last look counts in any case
-		unrest = r.lookAtWallets(ctx)
-		v := r.out.verdict
+	_ = p.poll(ctx, changed.Add(p.lim.Settle), func(ctx context.Context) error { // the last look counts in any case
+		unrest = p.lookAtWallets(ctx)
+		v := p.verdict
 		now := finding{rests: unrest == nil, undecided: errors.Is(unrest, errUndecided), right: len(v.Violations) == 0}
 		if now != last {
 			last, changed = now, time.Now()
@@ -57,33 +91,33 @@ func (r *run) judgeWallets(ctx context.Context) {
 		}
 		return fmt.Errorf("%d rows are wrong; %w", len(v.Wrong), cmp.Or(unrest, errors.New("the cluster is at rest")))
 	})
-	r.out.status = r.statusText(ctx)
+	p.out.status = p.statusText(ctx)
 	switch {
 	case last.undecided:
-		r.out.Run.NeedsPerson = []string{check.RowsUndecided}
+		p.out.Run.NeedsPerson = []string{check.RowsUndecided}
 	case !last.rests:
-		r.out.Run.NeedsPerson = check.NeedsPerson(r.hub.all())
-		r.violate("settled", "%s after the last write: %v", r.lim.Settle, unrest)
+		p.out.Run.NeedsPerson = check.NeedsPerson(p.hub.all())
+		p.violate("settled", "%s after the last write: %v", p.lim.Settle, unrest)
 	case !last.right:
-		r.violate("unreported", "%d rows are wrong, and no status says so", len(r.out.verdict.Wrong))
+		p.violate("unreported", "%d rows are wrong, and no status says so", len(p.verdict.Wrong))
 	}
-	r.out.Violations = append(r.out.Violations, r.out.verdict.Violations...)
-	if faults := r.line.faults(); !repairsRows(faults) {
-		r.out.Violations = append(r.out.Violations, wallets.JudgeReads(r.out.wallets, exposed(faults))...)
+	p.out.Violations = append(p.out.Violations, p.verdict.Violations...)
+	if faults := p.line.faults(); !repairsRows(faults) {
+		p.out.Violations = append(p.out.Violations, wallets.JudgeReads(p.history, exposed(faults))...)
 	}
 }
 
 // lookAtWallets judges the wallets as they are now, and returns why the cluster is not at rest.
-func (r *run) lookAtWallets(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, r.lim.Patience)
+func (p *purses) lookAtWallets(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, p.lim.Patience)
 	defer cancel()
-	unrest := r.survivorsRest(ctx)
+	unrest := p.survivorsRest(ctx)
 	var inDoubt []string
 	if errors.Is(unrest, errUndecided) {
-		inDoubt = exposed(r.line.faults())
+		inDoubt = exposed(p.line.faults())
 	}
-	r.out.wallets, err = r.wallets.Read(ctx)
-	r.out.verdict = wallets.Judge(r.out.wallets, inDoubt)
+	p.history, err = p.wallets.Read(ctx)
+	p.verdict = wallets.Judge(p.history, inDoubt)
 	return cmp.Or(err, unrest)
 }
 

@@ -30,10 +30,10 @@ type front struct {
 
 // makeToken gives the agents a token, if the options ask for that.
 func (l *Lab) makeToken(context.Context) error {
-	if !l.opts.Front {
+	if !l.opts.Front && !l.opts.Tutorial {
 		return nil
 	}
-	if _, err := localhaproxy.Find(); err != nil {
+	if _, err := localhaproxy.Find(); err != nil && l.opts.Front {
 		return err
 	}
 	file := filepath.Join(l.opts.Dir, "token")

@@ -70,6 +70,18 @@ func (l *Lab) Operated() []byte { return l.operated }
 
 // Saved reads the versions of the clients' rows that the agents and the commands of Operate have saved.
 func (l *Lab) Saved() (all []history.Saved, err error) {
+	err = l.EachSaved(func(s gate.Saved, byCommand bool) {
+		v := s.ValuesOf([]string{"tx", "born"})
+		all = append(all, history.Saved{
+			Table: s.Table.Name, Key: history.RowKey(s.ValuesOf(s.KeyColumns), v[1]), Transaction: string(v[0]),
+			Node: s.Node, Reason: s.Reason, ByCommand: byCommand,
+		})
+	})
+	return all, err
+}
+
+// EachSaved passes on those versions as they are, of any table.
+func (l *Lab) EachSaved(each func(s gate.Saved, byCommand bool)) error {
 	commands := filepath.Join(l.opts.Dir, "healer", Cluster, "repairs")
 	dirs := []string{commands}
 	for _, n := range l.Names() {
@@ -77,18 +89,14 @@ func (l *Lab) Saved() (all []history.Saved, err error) {
 	}
 	for _, dir := range dirs {
 		err := eachSaved(dir, func(s gate.Saved) error {
-			v := s.ValuesOf([]string{"tx", "born"})
-			all = append(all, history.Saved{
-				Table: s.Table.Name, Key: history.RowKey(s.ValuesOf(s.KeyColumns), v[1]), Transaction: string(v[0]),
-				Node: s.Node, Reason: s.Reason, ByCommand: dir == commands,
-			})
+			each(s, dir == commands)
 			return nil
 		})
 		if err != nil {
-			return nil, fmt.Errorf("the saved rows in %s: %w", dir, err)
+			return fmt.Errorf("the saved rows in %s: %w", dir, err)
 		}
 	}
-	return all, nil
+	return nil
 }
 
 func eachSaved(dir string, each func(gate.Saved) error) error {

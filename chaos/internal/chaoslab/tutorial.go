@@ -3,6 +3,7 @@ package chaoslab
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"path/filepath"
 	"slices"
 
@@ -24,6 +25,14 @@ func (o Options) login(role string) string {
 	return "user=" + role + " password=" + role
 }
 
+// AppURL returns the URL with which the application's role reaches a node. It needs Tutorial.
+func (l *Lab) AppURL(node string) *url.URL {
+	return &url.URL{
+		Scheme: "postgres", User: url.UserPassword(appRole, appRole),
+		Host: l.mesh.Node(node).Addr(), Path: "/" + l.mesh.Database(),
+	}
+}
+
 // schema returns Schema, which with Tutorial the application's role runs.
 func (o Options) schema() []string {
 	if !o.Tutorial {
@@ -35,12 +44,12 @@ func (o Options) schema() []string {
 		`alter database app owner to app`,
 		`set role app`,
 	}
-	return slices.Concat(roles, o.Schema, refusalSchema(), []string{`reset role`})
+	return slices.Concat(roles, o.Schema, []string{`reset role`})
 }
 
-// refusalSchema returns what apply_refuse needs on every node: a table whose rows name the server that refuses them.
+// RefusalSchema returns what apply_refuse needs on every node: a table whose rows name the server that refuses them.
 // The server takes such a row in a rebuild, which creates triggers after its copy.
-func refusalSchema() []string {
+func RefusalSchema() []string {
 	return []string{
 		`create table public.refused (id uuid primary key default gen_random_uuid(), port text not null)`,
 		`create function public.refuse() returns trigger language plpgsql as $$ begin

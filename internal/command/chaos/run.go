@@ -217,7 +217,10 @@ func (f runFlags) healthy(ctx context.Context, c *config.Config) (float64, error
 		}
 		return nil
 	})
-	return float64(time.Since(begin).Milliseconds()), err
+	if err != nil {
+		return 0, err
+	}
+	return float64(time.Since(begin).Milliseconds()), nil
 }
 
 func (f runFlags) write(cmd *cobra.Command, r summary) error {

@@ -10,8 +10,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -48,6 +46,7 @@ type soakFlags struct {
 	overlaps, roaming bool
 	lasting, every    time.Duration
 	writers, commit   string
+	application       scenario.Application
 }
 
 // bothWriters is the value of --writers with which the runs take turns.
@@ -73,6 +72,10 @@ write, their tables are migrated, random faults hit servers, agents and links, a
 faults are undone. Checkers then compare what the clients saw, what the servers have, and
 what Healer reported.
 
+With --client, the clients are your own application. Its commands get the PG variables,
+DATABASE_URL and HEALER_NODE, and connect as the database's owner. Each run then ends with
+a verdict, and leaves a report below --keep.
+
 A run that fails is kept in a directory below --keep, with its scenario, a shorter scenario
 that still fails, logs, events and history. "healer chaos replay DIR/scenario.yaml" injects
 the same faults again. The same seed gives the same scenario on machines that support the
@@ -84,8 +87,9 @@ left out.
 
 Exit codes: 0 no violation; 1 a run could not be carried out or checked; 2 a violation;
 130 interrupted.`),
-		Example: "  healer chaos soak --runs 20 --seed 7\n  healer chaos soak --runs 300 --nodes 3..5 --pg 16,17,18 -o json >> chaos.jsonl",
-		Args:    cli.NoArgs,
+		Example: "  healer chaos soak --runs 5 --setup './manage.py migrate' --client ./load.sh --check ./invariants.sh\n" +
+			"  healer chaos soak --runs 20 --seed 7\n  healer chaos soak --runs 300 --nodes 3..5 --pg 16,17,18 -o json >> chaos.jsonl",
+		Args: cli.NoArgs,
 	}
 	fl := cmd.Flags()
 	fl.IntVar(&f.runs, "runs", f.runs, "how many runs")
@@ -104,19 +108,29 @@ Exit codes: 0 no violation; 1 a run could not be carried out or checked; 2 a vio
 	fl.BoolVar(&f.primary, "primary", f.primary, "clients write only through HAProxy's port of the primary, and must see one server while the role moves")
 	fl.BoolVar(&f.roaming, "roaming", f.roaming,
 		"clients hand rows from node to node, tenants leave failed nodes, and all nodes must end as one server would")
-	fl.StringVar(&f.writers, "writers", f.writers, "with --primary, that key of the agents' file: `all|primary|both`; both: the runs take turns")
-	fl.StringVar(&f.commit, "commit", f.commit, "with --primary or --roaming, that key of the agents' file: `local|quorum`; quorum: no acknowledged commit may be lost")
+	fl.StringVar(&f.writers, "writers", f.writers, "with --primary or --client, that key of the agents' file: `all|primary|both`; both: the runs take turns; "+
+		"with --client the default is all")
+	fl.StringVar(&f.commit, "commit", f.commit, "with --primary, --roaming or --client, that key of the agents' file: `local|quorum`; quorum: no acknowledged commit may be lost")
 	fl.BoolVar(&f.absences, "absences", f.absences, "with --primary, a host stays away until its slots are given up, or comes back empty")
 	fl.BoolVar(&f.overlaps, "overlaps", f.overlaps, "with --primary and --commit quorum, faults overlap, some clients list all hosts, and no person may be needed")
 	fl.DurationVar(&f.lasting, "lasting", f.lasting, "with --primary, each run lasts this `TIME` on one cluster, has faults of all kinds, and reports what the agents use")
 	fl.DurationVar(&f.every, "every", 3*time.Minute, "with --lasting, the `TIME` from one fault to the next")
+	fl.StringVar(&f.application.Client, "client", "", "try your own application: this shell `COMMAND` writes, beside each node or on the primary")
+	fl.StringVar(&f.application.Setup, "setup", "", "with --client, the `COMMAND` that creates its tables, once in each run")
+	fl.StringVar(&f.application.Check, "check", "", "with --client, a `COMMAND` that must exit 0 on each node at the end")
 	f.shared(cmd)
 	fl.DurationVar(&f.budget, "for", f.budget, "begin no run after this `TIME`")
 	fl.BoolVar(&f.dry, "dry-run", f.dry, "show the scenarios that would be run, and start nothing")
 	cli.OutputFlag(cmd, &f.output).Usage += "; json: one line for each run, all else to standard error"
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if f.application.Client != "" && !fl.Changed("writers") {
+			f.writers = "all"
+		}
+		if f.application.Client != "" && !fl.Changed("reduce") {
+			f.trials = 0
+		}
 		d, err := f.drawing()
-		if err != nil {
+		if err := errors.Join(err, checkPresets(fl)); err != nil {
 			return cli.Usage(cmd, err)
 		}
 		if f.dry {
@@ -125,115 +139,6 @@ Exit codes: 0 no violation; 1 a run could not be carried out or checked; 2 a vio
 		return f.run(cmd, d)
 	}
 	return cmd
-}
-
-// drawing returns the range of scenarios that the flags allow.
-func (f soakFlags) drawing() (d scenario.Drawing, err error) {
-	var errs []error
-	low, high, ranged := strings.Cut(f.nodes, "..")
-	if !ranged {
-		high = low
-	}
-	var err1, err2 error
-	d.MinNodes, err1 = strconv.Atoi(low)
-	d.MaxNodes, err2 = strconv.Atoi(high)
-	if err1 != nil || err2 != nil || d.MinNodes < scenario.MinNodes || d.MaxNodes > scenario.MaxNodes || d.MinNodes > d.MaxNodes {
-		errs = append(errs, fmt.Errorf("--nodes %q: use a number or a range within %d..%d", f.nodes, scenario.MinNodes, scenario.MaxNodes))
-	}
-	words := map[string]int{"newest": 0, "mixed": scenario.Mixed, "16": 16, "17": 17, "18": 18}
-	for _, m := range strings.Split(f.majors, ",") {
-		major, known := words[m]
-		if !known {
-			errs = append(errs, fmt.Errorf("--pg %q: use newest, or some of 16,17,18,mixed", f.majors))
-		}
-		d.Majors = append(d.Majors, major)
-	}
-	switch {
-	case !slices.Contains(fault.Engines(), f.engine):
-		errs = append(errs, fmt.Errorf("--engine %q: use one of %s", f.engine, strings.Join(fault.Engines(), ", ")))
-	case f.engine == fault.Native: // the default, which adds nothing to the scenarios
-	case f.majors != "newest":
-		errs = append(errs, fmt.Errorf("--pg %q cannot be used with --engine %s, which uses the PostgreSQL binaries in the directory $%s", f.majors, f.engine, localpg.EnvSpockBinDir))
-	default:
-		d.Engine = f.engine
-	}
-	if f.runs < 1 {
-		errs = append(errs, fmt.Errorf("--runs %d: give at least 1", f.runs))
-	}
-	if f.plot != "" && !slices.Contains(scenario.Plots(), f.plot) {
-		errs = append(errs, fmt.Errorf("--plot %q: use one of %s", f.plot, strings.Join(scenario.Plots(), ", ")))
-	}
-	if f.verify && d.Engine != "" {
-		errs = append(errs, fmt.Errorf("--verify cannot be used with --engine %s: it needs PostgreSQL's built-in replication", f.engine))
-	}
-	if f.failovers && (f.verify || f.plot != "" || d.Engine != "") {
-		errs = append(errs, errors.New("--failovers cannot be used with --plot, --verify or --engine: it injects its own kind of faults, and needs PostgreSQL's built-in replication"))
-	}
-	if f.stalls && (f.failovers || f.verify || f.plot != "" || d.Engine != "") {
-		errs = append(errs, errors.New("--stalls cannot be used with --failovers, --plot, --verify or --engine: it injects its own kind of faults, and needs PostgreSQL's built-in replication"))
-	}
-	d.HandsOff, d.Deploys = f.handsOff || f.deploys, f.deploys
-	if d.HandsOff && slices.Contains([]bool{f.stalls, f.failovers, f.verify, f.plot != ""}, true) {
-		errs = append(errs, errors.New("--hands-off and --deploys cannot be used with --stalls, --failovers, --plot "+
-			"or --verify: they choose their own faults"))
-	}
-	if f.deploys && d.Engine != "" {
-		errs = append(errs, errors.New("--deploys cannot be used with --engine spock: "+
-			"use --hands-off, which includes migrations there"))
-	}
-	d.Primary = f.primary
-	if d.Primary && (d.HandsOff || f.stalls || f.failovers || f.verify || f.plot != "" || d.Engine != "") {
-		errs = append(errs, errors.New("--primary cannot be used with --hands-off, --deploys, --stalls, --failovers, --plot, "+
-			"--verify or --engine: it injects its own kind of faults, and needs PostgreSQL's built-in replication"))
-	}
-	d.Roaming = f.roaming
-	others := []bool{d.Primary, f.overlaps, f.handsOff, f.stalls, f.failovers, f.verify, f.plot != "", d.Engine != ""}
-	if d.Roaming && slices.Contains(others, true) {
-		errs = append(errs, errors.New("--roaming cannot be used with --primary, --overlaps, --hands-off, "+
-			"--stalls, --failovers, --plot, --verify or --engine: it has its own clients and faults"))
-	}
-	d.Overlaps = f.overlaps
-	if f.overlaps && (config.Commit(f.commit) != config.CommitQuorum || f.writers == "all" || f.absences || f.lasting != 0) {
-		errs = append(errs, errors.New("--overlaps requires --primary and --commit quorum, and cannot be used with --writers all, --absences or --lasting"))
-	}
-	errs = slices.Concat(errs, f.keys(&d), f.unattended(&d))
-	d.Plot, d.Verify, d.Failovers, d.Stalls = f.plot, f.verify, f.failovers, f.stalls
-	return d, errors.Join(errs...)
-}
-
-// keys adds the keys of the agents' file that go with --primary or --roaming.
-func (f soakFlags) keys(d *scenario.Drawing) (errs []error) {
-	if f.writers != bothWriters {
-		d.Writers = f.writers
-		switch {
-		case f.writers != "all" && f.writers != "primary":
-			errs = append(errs, fmt.Errorf("--writers %q: use \"all\", \"primary\", or \"both\" to alternate between the two", f.writers))
-		case !f.primary:
-			errs = append(errs, fmt.Errorf("--writers %q needs the flag --primary", f.writers))
-		}
-	}
-	if commit := config.Commit(f.commit); commit != config.CommitLocal {
-		d.Commit = f.commit
-		switch {
-		case commit != config.CommitQuorum:
-			errs = append(errs, fmt.Errorf("--commit %q: the value must be local or quorum", f.commit))
-		case !f.primary && !f.roaming:
-			errs = append(errs, fmt.Errorf("--commit %q needs the flag --primary or --roaming", f.commit))
-		}
-	}
-	return errs
-}
-
-// unattended adds the long absences and long runs that go with --primary.
-func (f soakFlags) unattended(d *scenario.Drawing) (errs []error) {
-	d.Absences, d.Lasting, d.Every = f.absences, f.lasting, f.every
-	if (f.absences || f.lasting != 0) && !f.primary {
-		errs = append(errs, errors.New("--absences, --lasting: add --primary"))
-	}
-	if f.lasting != 0 && (f.every < 30*time.Second || f.lasting < f.every || f.lasting > 12*time.Hour) {
-		errs = append(errs, fmt.Errorf("--lasting %s, --every %s: --lasting must be at most 12h, and --every must be at least 30s and no longer than --lasting", f.lasting, f.every))
-	}
-	return errs
 }
 
 func showDraws(w io.Writer, d scenario.Drawing, f soakFlags) error {
@@ -343,6 +248,14 @@ func writeResult(cmd *cobra.Command, output string, l report.Result) error {
 	case len(l.NeedsPerson) > 0:
 		said = "no violation"
 	}
+	if l.Application != nil {
+		fmt.Fprintf(w, "%s: %s; %d nodes, PostgreSQL %s, writers: %s, commit: %s; faults: %s\n",
+			l.Name, said, l.Nodes, l.PostgreSQL(), l.Writers, l.Commit, strings.Join(l.Faults, " "))
+		for _, line := range l.Application.Verdict() {
+			fmt.Fprintf(w, "  %s: %s\n", line[0], line[1])
+		}
+		return explain(w, l)
+	}
 	fmt.Fprintf(w, "%s: %s; %d nodes, PostgreSQL %s, %d transactions, RTO %.0f ms, took %s: %s\n", l.Name, said, l.Nodes, l.PostgreSQL(),
 		l.Transactions, l.RTOMS, (time.Duration(l.TookMS) * time.Millisecond).Round(100*time.Millisecond), strings.Join(l.Faults, " "))
 	if l.Writers != "" {
@@ -392,7 +305,7 @@ func explain(w io.Writer, l report.Result) error {
 		fmt.Fprintf(w, "  needed a person: %s of %s, decided for %s\n", d.Code, d.Node, d.For)
 	}
 	if l.Kept != "" {
-		fmt.Fprintf(w, "  kept in %s\n", l.Kept)
+		fmt.Fprintf(w, "  kept in %s; begin with report.html\n", l.Kept)
 	}
 	return nil
 }
@@ -405,7 +318,8 @@ func replayCommand() *cobra.Command {
 		Short: "Run one scenario on a local test cluster",
 		Long: strings.TrimSpace(`
 Run one scenario on a temporary cluster on this machine. The scenario is a file that soak
-has kept or that you have written; chaos/scenarios/README.md describes the format.
+has kept or that you have written; chaos/scenarios/README.md describes the format. If the file
+has an application's commands, they are shown first, and you are asked.
 
 Exit codes: as for healer chaos soak.`),
 		Example: "  healer chaos replay healer-chaos/seed-7/reduced.yaml --times 5",
@@ -415,6 +329,7 @@ Exit codes: as for healer chaos soak.`),
 	fl.IntVar(&times, "times", times, "how often to run it")
 	f.shared(cmd)
 	fl.BoolVar(&f.dry, "dry-run", f.dry, "check the file, and start nothing")
+	yes := fl.Bool("yes", false, "run the commands of the file's application without asking")
 	cli.OutputFlag(cmd, &f.output)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s, err := scenario.Load(args[0])
@@ -423,11 +338,27 @@ Exit codes: as for healer chaos soak.`),
 		}
 		if f.dry {
 			fmt.Fprintf(cmd.OutOrStdout(), "%s is valid: %d faults on %d nodes\n", args[0], len(s.Schedule), s.Nodes)
+			showCommands(cmd.OutOrStdout(), s.Application)
 			return nil
+		}
+		if s.Application.Client != "" && !*yes {
+			means := "The scenario " + s.Name + " runs these commands on this machine, with your rights."
+			if err := cli.Confirm(cmd, s.Name, means, func(w io.Writer) { showCommands(w, s.Application) }); err != nil {
+				return err
+			}
 		}
 		return f.replay(cmd, s, times)
 	}
 	return cmd
+}
+
+// showCommands quotes them, so that a file cannot hide anything behind control characters.
+func showCommands(w io.Writer, a scenario.Application) {
+	for _, c := range [][2]string{{"setup", a.Setup}, {"client", a.Client}, {"check", a.Check}} {
+		if c[1] != "" {
+			fmt.Fprintf(w, "  %s: %q\n", c[0], c[1])
+		}
+	}
 }
 
 func (f soakFlags) replay(cmd *cobra.Command, s *scenario.Scenario, times int) error {

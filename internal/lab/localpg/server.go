@@ -158,6 +158,9 @@ func (s *Server) Name() string { return s.opts.Name }
 // Major returns the server's major version.
 func (s *Server) Major() int { return s.host.inst.Major }
 
+// BinDir is the directory of its programs.
+func (s *Server) BinDir() string { return s.host.inst.BinDir }
+
 // DataDir returns the server's data directory.
 func (s *Server) DataDir() string { return filepath.Join(s.dir, "data") }
 

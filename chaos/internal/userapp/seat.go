@@ -1,0 +1,164 @@
+package userapp
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"healer/chaos/workload"
+	"healer/internal/concurrent/beat"
+)
+
+const (
+	// probeEvery is the pause between two probes, and probeLimit how long one may take.
+	probeEvery, probeLimit = 100 * time.Millisecond, 2 * time.Second
+	// failedPause is the least time from the failure of a client to its next start.
+	failedPause = 500 * time.Millisecond
+)
+
+// probeSQL writes a row, and counts the committed changes of the user's replicable tables. ANALYZE or a crash resets
+// that count, so only its rise means something.
+const probeSQL = `with probe as (insert into ` + probeTable + ` default values)
+	select coalesce(sum(pg_stat_get_mod_since_analyze(oid)), 0)::bigint from pg_class
+	where relkind = 'r' and relpersistence = 'p' and relowner = current_user::regrole
+		and relnamespace <> '` + workload.Namespace + `'::regnamespace`
+
+// seat is the place of one client: beside a node, or on whichever of them is the primary.
+type seat struct {
+	app   *App
+	name  string
+	nodes []Node
+
+	mu  sync.Mutex
+	now seatState
+}
+
+type seatState struct {
+	// probed is when a probe last committed, and pause the longest time between two.
+	probed time.Time
+	pause  time.Duration
+	// changed is when the user's tables were last seen to have changed.
+	changed time.Time
+	// failure is that of the last client which has ended, if it has failed.
+	failure  error
+	failures int
+}
+
+func (s *seat) String() string {
+	if len(s.nodes) > 1 {
+		return "the primary"
+	}
+	return s.name
+}
+
+func (s *seat) state() seatState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.now
+}
+
+func (s *seat) note(change func(*seatState)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change(&s.now)
+}
+
+func (st *seatState) endPause() {
+	if !st.probed.IsZero() {
+		st.pause = max(st.pause, time.Since(st.probed))
+	}
+}
+
+// keep keeps a client and a probe on the seat until ctx ends.
+func (s *seat) keep(ctx context.Context) {
+	for at := 0; ctx.Err() == nil; {
+		at = s.stay(ctx, at)
+	}
+	s.note((*seatState).endPause)
+}
+
+// stay serves a node until another one of the seat takes the writes, and returns that.
+func (s *seat) stay(ctx context.Context, at int) (next int) {
+	var client sync.WaitGroup
+	defer client.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	client.Go(func() { s.runClients(ctx, s.nodes[at]) })
+	p := probe{node: s.nodes[at], changes: -1}
+	defer p.close(ctx)
+	for ; ctx.Err() == nil; beat.Sleep(ctx, probeEvery) {
+		if s.app.o.Serves(ctx, p.node.Name) {
+			s.probe(ctx, &p)
+			continue
+		}
+		for other, n := range s.nodes {
+			if other != at && s.app.o.Serves(ctx, n.Name) {
+				return other
+			}
+		}
+	}
+	return at
+}
+
+// runClients starts the client whenever none runs and the node takes writes.
+func (s *seat) runClients(ctx context.Context, n Node) {
+	for pause := time.Duration(0); beat.Sleep(ctx, pause); {
+		pause = probeEvery
+		if !s.app.o.Serves(ctx, n.Name) {
+			continue
+		}
+		err := n.run(ctx, s.app.o.Client, s.app.log(n.Name+".client"))
+		if ctx.Err() != nil {
+			return
+		}
+		pause = 0
+		s.note(func(st *seatState) { st.failure = err })
+		if err != nil {
+			pause = failedPause
+			s.note(func(st *seatState) { st.failures++ })
+		}
+	}
+}
+
+func (s *seat) probe(ctx context.Context, p *probe) {
+	before := p.changes
+	if err := p.write(ctx); err != nil {
+		p.close(ctx)
+		return
+	}
+	s.note(func(st *seatState) {
+		st.endPause()
+		st.probed = time.Now()
+		if before >= 0 && p.changes > before {
+			st.changed = st.probed
+		}
+	})
+}
+
+// probe is a session on a node, with the last result of probeSQL; -1 before the first.
+type probe struct {
+	node    Node
+	conn    *pgx.Conn
+	changes int64
+}
+
+func (p *probe) write(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, probeLimit)
+	defer cancel()
+	if p.conn == nil {
+		p.conn, err = pgx.Connect(ctx, p.node.URL.String()+"?sslmode=disable")
+	}
+	if err != nil {
+		return err
+	}
+	return p.conn.QueryRow(ctx, probeSQL).Scan(&p.changes)
+}
+
+func (p *probe) close(ctx context.Context) {
+	if p.conn != nil {
+		_ = p.conn.Close(ctx) // it may be broken
+		p.conn = nil
+	}
+}

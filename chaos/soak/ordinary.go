@@ -1,0 +1,54 @@
+package soak
+
+import (
+	"cmp"
+	"context"
+
+	"healer/chaos/fault"
+	"healer/chaos/report"
+	"healer/chaos/workload"
+)
+
+// ordinary runs the clients of package workload. Package check judges them, as a part of every run.
+type ordinary struct {
+	*run
+	work *workload.Workload
+}
+
+func prepareOrdinary(_ context.Context, r *run) (application, error) { return &ordinary{run: r}, nil }
+
+func (o *ordinary) start(ctx context.Context) (err error) {
+	w := o.s.Workload
+	o.work, err = workload.Start(context.WithoutCancel(ctx), workload.Options{
+		Clients: w.Clients, Pace: w.Pace, LargeRows: w.LargeRows, Rates: cmp.Or(w.Rates, defaultRates()),
+		Seed: o.s.Seed, Start: o.out.Run.Start, Nodes: o.nodes(),
+	})
+	o.line.world = struct {
+		fault.World
+		fault.Application
+	}{o.lab, o.work}
+	return err
+}
+
+// defaultRates are those of a scenario that names none. They include the tables with a foreign key, so
+// that the checker parents has something to judge in every kind of run.
+func defaultRates() workload.Rates {
+	r := workload.DefaultRates()
+	r.Buy, r.Amend, r.Expire = 8, 5, 2
+	return r
+}
+
+func (o *ordinary) stop(ctx context.Context) {
+	if o.work == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, o.lim.Settle)
+	defer cancel()
+	got := o.work.Stop(ctx)
+	o.out.Run.Transactions, o.out.Run.Samples = got.Transactions, got.Samples
+	o.work = nil
+}
+
+func (*ordinary) outlast(context.Context)                {}
+func (*ordinary) judge(context.Context)                  {}
+func (*ordinary) describe(*report.Result) map[string]any { return nil }
