@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -56,12 +56,13 @@ type Record struct {
 // App is the running application.
 type App struct {
 	opts Options
-	stop context.CancelFunc
-	done sync.WaitGroup
-
-	mu       sync.Mutex
-	record   Record
+	stop func()
+	// upcoming are all releases in their order, of which so many have begun.
 	upcoming []release
+	begun    atomic.Int32
+
+	writes   session.Log[Write]
+	released session.Log[string]
 }
 
 // Start starts the clients, until Stop is called.
@@ -69,39 +70,34 @@ func Start(ctx context.Context, o Options) (*App, error) {
 	a := &App{opts: o, upcoming: releases()}
 	rand.New(rand.NewPCG(o.Seed, 0)).Shuffle(len(a.upcoming), func(i, j int) { a.upcoming[i], a.upcoming[j] = a.upcoming[j], a.upcoming[i] })
 	for i, n := range o.Nodes {
-		err := session.Do(ctx, n.On, func(conn *pgx.Conn) error {
-			_, err := conn.Exec(ctx, ownSeries(i, len(o.Nodes)))
-			return err
-		})
-		if err != nil {
+		if err := session.Exec(ctx, n.On, session.OwnSeries("app.tag", i, len(o.Nodes))); err != nil {
 			return nil, fmt.Errorf("the sequences of %s: %w", n.Name, err)
 		}
 	}
-	ctx, a.stop = context.WithCancel(ctx)
+	var clients []func(context.Context)
 	for i, n := range o.Nodes {
 		for j := range clientsPerNode {
 			c := &client{app: a, node: n, number: j, dice: rand.New(rand.NewPCG(o.Seed, uint64(1+i*clientsPerNode+j)))}
-			a.done.Go(func() { c.run(ctx) })
+			clients = append(clients, c.run)
 		}
 	}
+	a.stop = session.Start(ctx, clients)
 	return a, nil
 }
 
 // Stop ends the clients, and returns all that they did. It may be called again.
 func (a *App) Stop() Record {
 	a.stop()
-	a.done.Wait()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.record
+	return Record{Writes: a.writes.All(), Released: a.released.All()}
 }
 
 // Release migrates one node to the next release, and says what that has changed.
 func (a *App) Release(ctx context.Context, node string) (string, error) {
-	r, ok := a.nextRelease()
-	if !ok {
+	next := int(a.begun.Add(1)) - 1
+	if next >= len(a.upcoming) {
 		return "", errors.New("there is no further release")
 	}
+	r := a.upcoming[next]
 	ctx, cancel := context.WithTimeout(ctx, opLimit)
 	defer cancel()
 	n := a.opts.Nodes[slices.IndexFunc(a.opts.Nodes, func(n workload.Node) bool { return n.Name == node })]
@@ -110,30 +106,11 @@ func (a *App) Release(ctx context.Context, node string) (string, error) {
 		if err := conn.QueryRow(ctx, articleName).Scan(&table); err != nil {
 			return err
 		}
-		_, err := conn.Exec(ctx, r.on(table))
-		return err
+		return session.ExecIn(ctx, conn, r.on(table))
 	})
 	if err != nil {
 		return "", err
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.record.Released = append(a.record.Released, r.name)
+	a.released.Add(r.name)
 	return r.name, nil
-}
-
-func (a *App) nextRelease() (r release, ok bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if len(a.upcoming) == 0 {
-		return r, false
-	}
-	r, a.upcoming = a.upcoming[0], a.upcoming[1:]
-	return r, true
-}
-
-func (a *App) note(writes []Write) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.record.Writes = append(a.record.Writes, writes...)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 	"healer/chaos/workload"
-	"healer/internal/concurrent/beat"
 )
 
 // fashion is how long all clients are after the same few keys. Then they move on, so that rows come to
@@ -32,32 +32,20 @@ type client struct {
 type step func(ctx context.Context, tx pgx.Tx, token string) ([]Write, error)
 
 func (c *client) run(ctx context.Context) {
-	for beat.Sleep(ctx, pace) {
-		limited, cancel := context.WithTimeout(ctx, opLimit)
-		conn, err := c.node.On.Connect(limited)
-		cancel()
-		if err != nil {
-			continue
-		}
-		// After an error the session is given up, and with it statements that a release has outdated.
-		for beat.Sleep(ctx, pace) && c.transact(ctx, conn) == nil {
-			c.sequence++
-		}
-		c.sequence++
-		_ = conn.Close(context.WithoutCancel(ctx))
-	}
+	// After an error the session is given up, and with it statements that a release has outdated.
+	kept := session.Kept{On: c.node.On}
+	kept.Repeat(ctx, func() time.Duration { return pace }, opLimit, c.transact)
 }
 
-// transact is not interrupted when ctx ends, because its outcome would then be unknown.
 func (c *client) transact(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), opLimit)
-	defer cancel()
+	token := history.TransactionID(c.node.Name, c.number, c.sequence)
+	c.sequence++
 	tx, err := conn.Begin(ctx)
 	if err != nil {
 		return err
 	}
 	steps := []step{c.edit, c.edit, c.upsert, c.tag, c.publish}
-	writes, err := steps[c.dice.IntN(len(steps))](ctx, tx, history.TransactionID(c.node.Name, c.number, c.sequence))
+	writes, err := steps[c.dice.IntN(len(steps))](ctx, tx, token)
 	if err != nil {
 		return err
 	}
@@ -70,7 +58,7 @@ func (c *client) transact(ctx context.Context, conn *pgx.Conn) error {
 		w := &writes[i]
 		w.Node, w.Outcome, w.Began, w.Ended = c.node.Name, outcome, began, c.since()
 	}
-	c.app.note(writes)
+	c.app.writes.Add(writes...)
 	return err
 }
 

@@ -40,11 +40,6 @@ func Schema() []string {
 	}
 }
 
-// ownSeries gives the node with that index serial numbers that no other one has.
-func ownSeries(index, nodes int) string {
-	return fmt.Sprintf(`alter sequence app.tag_id_seq increment %d start %d restart`, nodes, index+1)
-}
-
 // Stock is the SQL that one node runs, and all must have received, before the clients start.
 func Stock() string {
 	return fmt.Sprintf(`insert into app.product select i, '', i + 1 from generate_series(0, %d) i`, products-1)

@@ -64,10 +64,7 @@ func Read(ctx context.Context, n workload.Node) (State, error) {
 		if err != nil {
 			return err
 		}
-		rows, err := conn.Query(ctx, rowsSQL(articles, reviews))
-		if err != nil {
-			return err
-		}
+		rows := session.Query(ctx, conn, rowsSQL(articles, reviews))
 		s.Rows, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Row])
 		return err
 	})

@@ -7,6 +7,7 @@ import (
 
 	"healer/chaos/fault"
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 )
 
 // aftermath is how long after its end a fault may still move the role.
@@ -45,12 +46,8 @@ func (h History) Unsent() (count int) {
 }
 
 func (m Move) anyHad(token string) bool {
-	for _, had := range m.Had {
-		if had[token] {
-			return true
-		}
-	}
-	return false
+	have, _ := session.Holders(m.Had, func(had map[string]bool) bool { return had[token] })
+	return len(have) > 0
 }
 
 // deposed reports whether a failure has taken the role away. The latest fault that the old primary had when it

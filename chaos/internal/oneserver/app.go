@@ -50,8 +50,7 @@ type App struct {
 	// nodes has the node of each server's port.
 	nodes map[int]string
 	start time.Time
-	stop  context.CancelFunc
-	done  sync.WaitGroup
+	stop  func()
 
 	// moving is held while a move is recorded, and holds new sessions back.
 	moving sync.Mutex
@@ -72,7 +71,7 @@ func Prepare(ctx context.Context, o Options) (*App, error) {
 			err := conn.QueryRow(ctx, `select inet_server_port()`).Scan(&port)
 			a.nodes[port] = n.Name
 			if err == nil && !o.OneWriter {
-				_, err = conn.Exec(ctx, ownSeries(i, len(o.Nodes)))
+				_, err = conn.Exec(ctx, session.OwnSeries("one.parent", i, len(o.Nodes)))
 			}
 			return err
 		})
@@ -99,25 +98,25 @@ func Prepare(ctx context.Context, o Options) (*App, error) {
 // Start starts the clients, until Stop is called. The history counts from start.
 func (a *App) Start(ctx context.Context, start time.Time) {
 	a.start = start
-	ctx, a.stop = context.WithCancel(ctx)
+	var runs []func(context.Context)
 	count := clients
 	if a.opts.Hosts != nil {
 		count += directClients
 	}
 	for i := range count {
 		c := &client{app: a, number: i, direct: i >= clients, dice: rand.New(rand.NewPCG(a.opts.Seed, uint64(i)))}
-		a.done.Go(func() { c.run(ctx) })
+		runs = append(runs, c.run)
 	}
 	if a.opts.Savepoints {
 		c := &client{app: a, number: count, imports: true, dice: rand.New(rand.NewPCG(a.opts.Seed, uint64(count)))}
-		a.done.Go(func() { c.run(ctx) })
+		runs = append(runs, c.run)
 	}
+	a.stop = session.Start(ctx, runs)
 }
 
 // Stop ends the clients, and returns their transactions and the moves. It may be called again.
 func (a *App) Stop() History {
 	a.stop()
-	a.done.Wait()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.history
@@ -193,7 +192,7 @@ func (a *App) admit(ctx context.Context, conn *pgx.Conn) (string, error) {
 func (m Move) read(ctx context.Context, node string, conn *pgx.Conn) error {
 	var token string
 	has := map[string]bool{}
-	rows, _ := conn.Query(ctx, `select token from one.ledger`) // ForEachRow returns the error
+	rows := session.Query(ctx, conn, `select token from one.ledger`)
 	if _, err := pgx.ForEachRow(rows, []any{&token}, func() error { has[token] = true; return nil }); err != nil {
 		return err
 	}

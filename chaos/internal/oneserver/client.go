@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/chaos/history"
 	"healer/chaos/internal/session"
@@ -114,9 +113,8 @@ func (c *client) session(ctx context.Context) error {
 	})
 }
 
-// transact is not interrupted when ctx ends, because its outcome would then be unknown.
 func (c *client) transact(ctx context.Context, conn *pgx.Conn, node string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), opLimit)
+	ctx, cancel := session.Turn(ctx, opLimit)
 	defer cancel()
 	c.sequence++
 	k := c.draw()
@@ -124,13 +122,8 @@ func (c *client) transact(ctx context.Context, conn *pgx.Conn, node string) erro
 	sent, err := k.run(ctx, conn, &t)
 	t.Ended, t.Outcome = time.Since(c.app.start), history.Committed
 	if err != nil {
-		t.Outcome, t.Error = history.Failed, err.Error()
-		var told *pgconn.PgError
-		if errors.As(err, &told) {
-			t.Code = told.Code
-		}
-		// An ERROR has rolled it back, as on a node that is read-only. A session may be ended after its commit.
-		if sent && t.writes() && (told == nil || told.SeverityUnlocalized != "ERROR") {
+		t.Outcome, t.Error, t.Code = history.Failed, err.Error(), session.Code(err)
+		if sent && t.writes() && !session.Refused(err) {
 			t.Outcome = history.Unknown
 		}
 	}
@@ -149,8 +142,7 @@ func (k kind) run(ctx context.Context, conn *pgx.Conn, t *Transaction) (sent boo
 	if err := k.step(ctx, conn, t); err != nil {
 		return false, err
 	}
-	_, err = conn.Exec(ctx, `commit`)
-	return true, err
+	return true, session.ExecIn(ctx, conn, `commit`)
 }
 
 // enter returns the statement that writes the transaction's row of the ledger.
@@ -167,7 +159,7 @@ func (t *Transaction) put(ctx context.Context, conn *pgx.Conn, table, sql string
 }
 
 func rowsOf(ctx context.Context, conn *pgx.Conn, table, sql string, args ...any) ([]Row, error) {
-	rows, _ := conn.Query(ctx, sql, args...) // CollectRows returns the error
+	rows := session.Query(ctx, conn, sql, args...)
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (Row, error) {
 		r := Row{Table: table}
 		err := row.Scan(&r.Key, &r.Value)
@@ -190,8 +182,7 @@ func (c *client) move(t *Transaction) (first, second string) {
 
 func (c *client) transfer(ctx context.Context, conn *pgx.Conn, t *Transaction) error {
 	first, second := c.move(t)
-	_, err := conn.Exec(ctx, first+`; `+second)
-	return err
+	return session.ExecIn(ctx, conn, first+`; `+second)
 }
 
 // slowTransfer writes only after a while. The server goes on with it when HAProxy has closed its connection.

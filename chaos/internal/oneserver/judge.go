@@ -9,10 +9,8 @@ import (
 
 	"healer/chaos/check"
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 )
-
-// maxDetails is how many violations of one promise are reported one by one.
-const maxDetails = 5
 
 // judge is a history with what follows from it.
 type judge struct {
@@ -47,11 +45,7 @@ func Judge(h History) (all []check.Violation) {
 		{"orphan", j.orphan},
 		{"linearizable", j.linearizable},
 	} {
-		found := c.find()
-		if len(found) > maxDetails {
-			found = append(found[:maxDetails], fmt.Sprintf("and %d more", len(found)-maxDetails))
-		}
-		for _, detail := range found {
+		for _, detail := range session.Abridge(c.find()) {
 			all = append(all, check.Violation{Checker: c.name, Detail: detail})
 		}
 	}
@@ -135,9 +129,7 @@ func (j judge) whole() (found []string) {
 		want, twice := j.replay(e)
 		found = append(found, twice...)
 		for _, table := range []string{ledger, account, job, name, parent, child, draft} {
-			keys := slices.AppendSeq(slices.Collect(maps.Keys(want[table])), maps.Keys(e.Tables[table]))
-			slices.Sort(keys)
-			for _, key := range slices.Compact(keys) {
+			for _, key := range session.Differing(e.Tables[table], want[table]) {
 				if is, should := e.Tables[table][key], want[table][key]; is != should {
 					found = append(found, fmt.Sprintf("%s %s is %s on %s, and the transactions there make it %s", table, key, shown(is), e.nodes, shown(should)))
 				}

@@ -57,11 +57,6 @@ func stock() string {
 		insert into one.register select i, '' from generate_series(0, %d) i`, opening, accounts-1, jobs-1, registers-1)
 }
 
-// ownSeries gives the node with that index serial numbers that no other one has.
-func ownSeries(index, nodes int) string {
-	return fmt.Sprintf(`alter sequence one.parent_id_seq increment %d start %d restart`, nodes, index+1)
-}
-
 const draftValue = `concat_ws(' ', state, md5(body))`
 
 // allRows selects table, key and value of every row, in one snapshot. A child has the value of its parent.
@@ -81,7 +76,7 @@ func Read(ctx context.Context, nodes []workload.Node) (map[string]Tables, error)
 		has := Tables{}
 		err := session.Do(ctx, n.On, func(conn *pgx.Conn) error {
 			var r Row
-			rows, _ := conn.Query(ctx, allRows) // ForEachRow returns the error
+			rows := session.Query(ctx, conn, allRows)
 			_, err := pgx.ForEachRow(rows, []any{&r.Table, &r.Key, &r.Value}, func() error { has.put(r); return nil })
 			return err
 		})

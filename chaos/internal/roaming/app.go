@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -42,36 +41,33 @@ func (o Options) names() (all []string) {
 	return all
 }
 
-func (o Options) connect(ctx context.Context, node string) (*pgx.Conn, error) {
-	return o.Nodes[slices.Index(o.names(), node)].On.Connect(ctx)
-}
+func (o Options) on(node string) workload.Connector { return o.Nodes[slices.Index(o.names(), node)].On }
 
 // App is the application.
 type App struct {
 	nodes   []workload.Node
 	clients []*client
 	tool    *tool
-	stop    context.CancelFunc
-	done    sync.WaitGroup
+	stop    func()
 }
 
 // Start starts the clients on the empty tables of Schema. They write until Stop is called.
 func Start(ctx context.Context, o Options) *App {
 	a := &App{nodes: o.Nodes}
-	ctx, a.stop = context.WithCancel(ctx)
+	var runs []func(context.Context)
 	for _, home := range o.names() {
 		for _, table := range []string{counter, counter, item, keyless, account, account} {
 			id := len(a.clients)
 			c := &client{
 				opts: o, id: id, table: table, home: home, trail: trail{{Node: home}},
-				dice: rand.New(rand.NewPCG(o.Seed, uint64(id))), conns: map[string]*pgx.Conn{},
+				dice: rand.New(rand.NewPCG(o.Seed, uint64(id))), sessions: map[string]*session.Kept{},
 			}
 			a.clients = append(a.clients, c)
-			a.done.Go(func() { c.run(ctx) })
+			runs = append(runs, c.run)
 		}
 	}
 	a.tool = &tool{opts: o, id: len(a.clients), queue: make(chan string, len(changes()))}
-	a.done.Go(func() { a.tool.run(ctx) })
+	a.stop = session.Start(ctx, append(runs, a.tool.run))
 	return a
 }
 
@@ -83,10 +79,7 @@ func (a *App) Ease() {
 }
 
 // Stop ends the clients. It may be called again.
-func (a *App) Stop() {
-	a.stop()
-	a.done.Wait()
-}
+func (a *App) Stop() { a.stop() }
 
 // History returns the writes so far, without the nodes' ends.
 func (a *App) History() History {

@@ -9,10 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"healer/chaos/internal/session"
 	"healer/internal/concurrent/beat"
-	"healer/postgres"
 )
 
 const (
@@ -29,14 +27,14 @@ const (
 
 // client is the only writer of its rows. It keeps a session on each node that it uses.
 type client struct {
-	opts  Options
-	id    int
-	table string
-	home  string
-	dice  *rand.Rand
-	conns map[string]*pgx.Conn
-	trail trail
-	eased atomic.Bool
+	opts     Options
+	id       int
+	table    string
+	home     string
+	dice     *rand.Rand
+	sessions map[string]*session.Kept
+	trail    trail
+	eased    atomic.Bool
 
 	mu     sync.Mutex
 	writes []Write
@@ -47,28 +45,29 @@ type client struct {
 func (c *client) String() string { return fmt.Sprintf("client %d of %s", c.id, c.table) }
 
 func (c *client) run(ctx context.Context) {
+	for _, n := range c.opts.Nodes {
+		c.sessions[n.Name] = &session.Kept{On: n.On}
+		defer c.sessions[n.Name].Close()
+	}
 	for beat.Sleep(ctx, c.pause()) {
 		err := c.turn(ctx)
 		c.mu.Lock()
 		c.trouble = err
 		c.mu.Unlock()
 	}
-	for node := range c.conns {
-		c.hangUp(node)
-	}
 }
 
 func (c *client) pause() time.Duration {
-	pause := pace/2 + time.Duration(c.dice.Int64N(int64(pace)))
+	pause := session.Pause(c.dice, pace)
 	if c.eased.Load() {
 		pause *= 4
 	}
 	return pause
 }
 
-// turn makes one write, if a node is fit for it. The end of ctx does not interrupt it: its outcome would be unknown.
+// turn makes one write, if a node is fit for it.
 func (c *client) turn(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), turnLimit)
+	ctx, cancel := session.Turn(ctx, turnLimit)
 	defer cancel()
 	current := c.trail.latest().Node
 	if wanted := c.wanted(current); wanted != current && c.admit(ctx, wanted) == nil {
@@ -110,9 +109,9 @@ func (c *client) admit(ctx context.Context, node string) error {
 	if c.trail.endsOn(node) {
 		return nil
 	}
-	s, err := c.read(ctx, c.conns[node], c.trail[0].Number)
+	s, err := c.read(ctx, c.sessions[node].Conn, c.trail[0].Number)
 	if err != nil {
-		c.hangUp(node)
+		c.sessions[node].Close()
 		return err
 	}
 	c.trail = c.trail.settle(node, s)
@@ -139,21 +138,13 @@ func (c *client) open(ctx context.Context, node string) error {
 	if !c.opts.Agents.Writable(ctx, node) {
 		return fmt.Errorf("%s is not /writable", node)
 	}
-	if c.conns[node] != nil {
+	if c.sessions[node].Conn != nil {
 		return nil
 	}
-	conn, err := c.opts.connect(ctx, node)
-	if err != nil {
+	if err := c.sessions[node].Open(ctx); err != nil {
 		return err
 	}
-	c.conns[node] = conn
 	return c.open(ctx, node) // the answer may be from before a restart of the server
-}
-
-// hangUp closes a session without waiting for a server that may hang.
-func (c *client) hangUp(node string) {
-	postgres.Hangup(c.conns[node].PgConn())
-	delete(c.conns, node)
 }
 
 // write draws the rest of a write, makes it and records it.
@@ -161,11 +152,11 @@ func (c *client) write(ctx context.Context, w Write) (err error) {
 	w.Number = len(c.writes) + 1
 	w.Command, w.IDs, w.Amounts = c.draw()
 	w.Began = time.Since(c.opts.Start)
-	w.Outcome, err = c.transact(ctx, c.conns[w.Node], &w)
+	w.Outcome, err = c.transact(ctx, c.sessions[w.Node].Conn, &w)
 	w.Ended = time.Since(c.opts.Start)
 	if err != nil {
 		w.Error = err.Error()
-		c.hangUp(w.Node)
+		c.sessions[w.Node].Close()
 	}
 	c.trail = c.trail.after(w)
 	c.mu.Lock()

@@ -8,6 +8,7 @@ import (
 
 	"healer/chaos/check"
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 )
 
 // LostWrite is the checker of writes that have built on a wrong row. No repair can take that back.
@@ -71,14 +72,7 @@ func (s Story) judge() *check.Violation {
 
 // ledgers returns the nodes whose ledgers have a write, and the others.
 func (s Story) ledgers(w Write) (have, lack []string) {
-	for _, node := range slices.Sorted(maps.Keys(s.Ends)) {
-		if s.Ends[node].has(w) {
-			have = append(have, node)
-		} else {
-			lack = append(lack, node)
-		}
-	}
-	return have, lack
+	return session.Holders(s.Ends, func(end State) bool { return end.has(w) })
 }
 
 // violation adds the history around the write with that index.

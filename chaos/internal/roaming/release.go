@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/chaos/history"
-	"healer/postgres"
+	"healer/chaos/internal/session"
+	"healer/internal/concurrent/beat"
 	"healer/postgres/mark"
 )
 
@@ -113,7 +113,7 @@ func (t *tool) release(ctx context.Context, next Attempt) bool {
 		if err == nil {
 			return true
 		}
-		if !retryable(err) || postgres.Pause(ctx, pace) != nil {
+		if !retryable(err) || !beat.Sleep(ctx, pace) {
 			return false
 		}
 		next.Node = t.refuge(ctx, next.Node)
@@ -122,11 +122,7 @@ func (t *tool) release(ctx context.Context, next Attempt) bool {
 
 // retryable reports whether an error comes from the lock on all nodes, from a full disk, or from a lost session.
 func retryable(err error) bool {
-	var told *pgconn.PgError
-	if !errors.As(err, &told) || told.SeverityUnlocalized != "ERROR" {
-		return true
-	}
-	return slices.Contains([]string{"55P03", "40P01", "40001", "53100"}, told.Code)
+	return !session.Refused(err) || slices.Contains([]string{"55P03", "40P01", "40001", "53100"}, session.Code(err))
 }
 
 // refuge returns the node for the next attempt, as a load balancer would. But only the node itself can tell what
@@ -162,11 +158,11 @@ func (t *tool) try(ctx context.Context, a Attempt) error {
 	if !t.opts.Agents.Writable(ctx, a.Node) {
 		return fmt.Errorf("%s is not /writable", a.Node)
 	}
-	conn, err := t.opts.connect(ctx, a.Node)
+	conn, err := t.opts.on(a.Node).Connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer postgres.Hangup(conn.PgConn())
+	defer session.Hangup(conn)
 	var has int
 	var b pgx.Batch
 	b.Queue(`begin`)
@@ -185,7 +181,7 @@ func (t *tool) try(ctx context.Context, a Attempt) error {
 	a.Began, a.Outcome = time.Since(t.opts.Start), history.Failed
 	err = a.migrate(ctx, conn)
 	if err == nil {
-		a.Outcome, err = commit(ctx, conn)
+		a.Outcome, err = session.Commit(ctx, conn)
 	}
 	a.Ended = time.Since(t.opts.Start)
 	if err != nil {
@@ -210,10 +206,8 @@ func (a *Attempt) migrate(ctx context.Context, conn *pgx.Conn) error {
 	if err := a.observe(ctx, conn); err != nil { // a fence may be lifted while the statements run
 		return err
 	}
-	for _, sql := range statements {
-		if _, err := conn.Exec(ctx, sql); err != nil {
-			return err
-		}
+	if err := session.ExecIn(ctx, conn, statements...); err != nil {
+		return err
 	}
 	if _, err := conn.Exec(ctx, `insert into roaming.release values ($1, $2)`, a.Change, a.Tables); err != nil {
 		return err

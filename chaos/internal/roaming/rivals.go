@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"healer/postgres"
+	"healer/chaos/internal/session"
 )
 
 // rivalSQL gives the row a child, without which the later one would win.
@@ -22,13 +22,13 @@ func (a *App) PlantRivals(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		defer postgres.Hangup(conn.PgConn())
+		defer session.Hangup(conn)
 		if _, err := conn.Exec(ctx, fmt.Sprintf(rivalSQL, n.Name)); err != nil {
 			return err
 		}
 		open = append(open, conn)
 	}
-	_, first := commit(ctx, open[0])
-	_, second := commit(ctx, open[1])
+	_, first := session.Commit(ctx, open[0])
+	_, second := session.Commit(ctx, open[1])
 	return errors.Join(first, second)
 }

@@ -2,12 +2,11 @@ package roaming
 
 import (
 	"context"
-	"errors"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 )
 
 // The tables. Each has its own kind of client.
@@ -108,18 +107,5 @@ func (c *client) transact(ctx context.Context, conn *pgx.Conn, w *Write) (histor
 	if err := conn.SendBatch(ctx, &b).Close(); err != nil {
 		return history.Failed, err
 	}
-	return commit(ctx, conn)
-}
-
-func commit(ctx context.Context, conn *pgx.Conn) (history.Outcome, error) {
-	_, err := conn.Exec(ctx, `commit`)
-	if err == nil {
-		return history.Committed, nil
-	}
-	// Only an ERROR has rolled it back. A session may be ended after its commit.
-	var told *pgconn.PgError
-	if errors.As(err, &told) && told.SeverityUnlocalized == "ERROR" {
-		return history.Failed, err
-	}
-	return history.Unknown, err
+	return session.Commit(ctx, conn)
 }

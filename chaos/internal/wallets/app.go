@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 	"healer/chaos/workload"
 )
 
@@ -29,8 +30,7 @@ type Options struct {
 // App is the application.
 type App struct {
 	opts             Options
-	stop             context.CancelFunc
-	done             sync.WaitGroup
+	stop             func()
 	lastID, released atomic.Int32
 
 	mu      sync.Mutex
@@ -41,19 +41,17 @@ type App struct {
 func Start(ctx context.Context, o Options) *App {
 	a := &App{opts: o, history: History{Arrived: map[int]bool{}, Torn: map[string]int{}}}
 	a.lastID.Store(stocked) // a new wallet gets the id of its transaction
-	ctx, a.stop = context.WithCancel(ctx)
+	var clients []func(context.Context)
 	for i, n := range slices.Repeat(o.Nodes, 2) {
 		c := &client{app: a, node: n, dice: rand.New(rand.NewPCG(o.Seed, uint64(i)))}
-		a.done.Go(func() { c.run(ctx) })
+		clients = append(clients, c.run)
 	}
+	a.stop = session.Start(ctx, clients)
 	return a
 }
 
 // Stop ends the clients. It may be called again.
-func (a *App) Stop() {
-	a.stop()
-	a.done.Wait()
-}
+func (a *App) Stop() { a.stop() }
 
 // Release runs the next migration on a node, and returns its name.
 func (a *App) Release(ctx context.Context, node string) (string, error) {
@@ -62,15 +60,12 @@ func (a *App) Release(ctx context.Context, node string) (string, error) {
 		return "", errors.New("the application has no further release")
 	}
 	i := slices.IndexFunc(a.opts.Nodes, func(n workload.Node) bool { return n.Name == node })
-	conn, err := a.opts.Nodes[i].On.Connect(ctx)
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = conn.Close(ctx) }()
 	r := releases()[next]
-	t := a.newTransaction(node)
-	t.Release = r.name
-	return r.name, a.transact(ctx, conn, t, r.statements)
+	return r.name, session.Do(ctx, a.opts.Nodes[i].On, func(conn *pgx.Conn) error {
+		t := a.newTransaction(node)
+		t.Release = r.name
+		return a.transact(ctx, conn, t, r.statements)
+	})
 }
 
 func (a *App) newTransaction(node string) Transaction {

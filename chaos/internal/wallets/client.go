@@ -10,9 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"healer/chaos/internal/session"
 	"healer/chaos/workload"
-	"healer/internal/concurrent/beat"
-	"healer/postgres"
 )
 
 const (
@@ -30,42 +29,21 @@ type client struct {
 	app  *App
 	node workload.Node
 	dice *rand.Rand
-	conn *pgx.Conn
 }
 
 func (c *client) run(ctx context.Context) {
-	lasting := context.WithoutCancel(ctx) // the outcome of an interrupted turn would be unknown
-	defer c.hangUp()
-	for beat.Sleep(ctx, pace/2+time.Duration(c.dice.Int64N(int64(pace)))) {
-		if c.turn(lasting) != nil {
-			c.hangUp()
-		}
-	}
-}
-
-func (c *client) hangUp() {
-	if c.conn != nil {
-		postgres.Hangup(c.conn.PgConn())
-		c.conn = nil
-	}
+	kept := session.Kept{On: c.node.On}
+	kept.Repeat(ctx, func() time.Duration { return session.Pause(c.dice, pace) }, turnLimit, c.turn)
 }
 
 // turn makes one transaction. It may use any wallet that its node has, also one that others still lack.
-func (c *client) turn(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, turnLimit)
-	defer cancel()
-	if c.conn == nil {
-		c.conn, err = c.node.On.Connect(ctx)
-		if err != nil {
-			return err
-		}
-	}
+func (c *client) turn(ctx context.Context, conn *pgx.Conn) error {
 	const look = `select array(select id from wallets.wallet order by id),
 		array(select id from wallets.ledger where node = any($1)),
 		(select sum(id * balance) from wallets.wallet) = (select coalesce(sum(weight), 0) from wallets.ledger)`
 	var wallets, arrived []int
 	var whole bool
-	if err := c.conn.QueryRow(ctx, look, c.app.opts.Lost).Scan(&wallets, &arrived, &whole); err != nil {
+	if err := conn.QueryRow(ctx, look, c.app.opts.Lost).Scan(&wallets, &arrived, &whole); err != nil {
 		return err
 	}
 	if !whole {
@@ -74,7 +52,7 @@ func (c *client) turn(ctx context.Context) (err error) {
 	c.app.witness(c.node.Name, arrived)
 	t := c.app.newTransaction(c.node.Name)
 	t.Amounts = c.draw(t.ID, wallets)
-	return c.app.transact(ctx, c.conn, t, t.statements())
+	return c.app.transact(ctx, conn, t, t.statements())
 }
 
 // draw opens a new wallet, pays into the shared one, deposits or transfers.

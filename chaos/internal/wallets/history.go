@@ -6,8 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"healer/chaos/history"
-	"healer/chaos/workload"
+	"healer/chaos/internal/session"
 )
 
 // History is what the clients were told, and what became of it.
@@ -58,8 +60,8 @@ func (a *App) Read(ctx context.Context) (History, error) {
 		if slices.Contains(a.opts.Lost, n.Name) {
 			continue
 		}
-		s, err := read(ctx, n)
-		if err != nil {
+		s := State{Releases: map[string]bool{}}
+		if err := session.Do(ctx, n.On, func(conn *pgx.Conn) error { return s.read(ctx, conn) }); err != nil {
 			return a.history, fmt.Errorf("read the wallets on %s: %w", n.Name, err)
 		}
 		h.Ends[n.Name] = s
@@ -67,27 +69,20 @@ func (a *App) Read(ctx context.Context) (History, error) {
 	return h, nil
 }
 
-func read(ctx context.Context, n workload.Node) (State, error) {
-	s := State{Releases: map[string]bool{}}
-	conn, err := n.On.Connect(ctx)
-	if err != nil {
-		return s, err
-	}
-	defer func() { _ = conn.Close(ctx) }()
+func (s *State) read(ctx context.Context, conn *pgx.Conn) error {
 	for _, r := range releases() {
 		var begun, complete bool
 		if err := conn.QueryRow(ctx, r.begun).Scan(&begun); err != nil {
-			return s, err
+			return err
 		}
 		if !begun {
 			continue
 		}
 		if err := conn.QueryRow(ctx, r.complete).Scan(&complete); err != nil {
-			return s, err
+			return err
 		}
 		s.Releases[r.name] = complete
 	}
-	err = conn.QueryRow(ctx, `select (select json_object_agg(id, balance) from wallets.wallet),
+	return conn.QueryRow(ctx, `select (select json_object_agg(id, balance) from wallets.wallet),
 		(select json_object_agg(id, true) from wallets.ledger)`).Scan(&s.Balances, &s.Ledger)
-	return s, err
 }

@@ -1,6 +1,7 @@
 package wallets
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -8,10 +9,8 @@ import (
 
 	"healer/chaos/check"
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 )
-
-// examples is how many details a violation lists.
-const examples = 5
 
 // Verdict is what Judge has found.
 type Verdict struct {
@@ -46,7 +45,7 @@ func Judge(h History, inDoubt []string) Verdict {
 		v.violate("ledger", node, differences("transaction", got.Ledger, want.Ledger))
 		v.violate("release", node, differences("the release with", got.Releases, want.Releases))
 		var wrong []string
-		for _, id := range differing(got.Balances, want.Balances) {
+		for _, id := range session.Differing(got.Balances, want.Balances) {
 			detail := offBy(id, got.Balances, want.Balances)
 			if slices.Contains(inDoubt, node) && h.rightSomewhere(id, want) {
 				v.Wrong = append(v.Wrong, node+": "+detail+" (undecided)")
@@ -78,10 +77,7 @@ func (v *Verdict) violate(checker, node string, details []string) {
 	for _, d := range details {
 		v.Wrong = append(v.Wrong, node+": "+d)
 	}
-	text := node + ": " + strings.Join(details[:min(examples, len(details))], "; ")
-	if len(details) > examples {
-		text += fmt.Sprintf("; and %d more", len(details)-examples)
-	}
+	text := node + ": " + strings.Join(session.Abridge(details), "; ")
 	v.Violations = append(v.Violations, check.Violation{Checker: checker, Detail: text})
 }
 
@@ -94,12 +90,8 @@ func (h History) counts(t Transaction) bool {
 	if _, survives := h.Ends[t.Node]; survives && t.Outcome == history.Committed {
 		return true
 	}
-	for _, s := range h.Ends {
-		if s.Ledger[t.ID] {
-			return true
-		}
-	}
-	return h.Arrived[t.ID]
+	have, _ := session.Holders(h.Ends, func(s State) bool { return s.Ledger[t.ID] })
+	return len(have) > 0 || h.Arrived[t.ID]
 }
 
 func (h History) oneServer() State {
@@ -123,10 +115,33 @@ func (h History) oneServer() State {
 }
 
 func (h History) rightSomewhere(wallet int, want State) bool {
-	for _, s := range h.Ends {
-		if !slices.Contains(differing(s.Balances, want.Balances), wallet) {
-			return true
+	right, _ := session.Holders(h.Ends, func(s State) bool {
+		return !slices.Contains(session.Differing(s.Balances, want.Balances), wallet)
+	})
+	return len(right) > 0
+}
+
+// differences describes how two sets differ.
+func differences[K cmp.Ordered](noun string, got, want map[K]bool) (all []string) {
+	for _, key := range session.Differing(got, want) {
+		how := "is incomplete"
+		if _, has := got[key]; !has {
+			how = "is missing"
+		} else if !want[key] {
+			how = "should not be there"
 		}
+		all = append(all, fmt.Sprintf("%s %v %s", noun, key, how))
 	}
-	return false
+	return all
+}
+
+// offBy describes a wrong wallet.
+func offBy(id int, got, want map[int]int) string {
+	if _, has := got[id]; !has {
+		return fmt.Sprintf("wallet %d is missing", id)
+	}
+	if _, opened := want[id]; !opened {
+		return fmt.Sprintf("wallet %d should not be there", id)
+	}
+	return fmt.Sprintf("wallet %d has %d, not %d (%+d)", id, got[id], want[id], got[id]-want[id])
 }
