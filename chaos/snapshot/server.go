@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 	"healer/internal/rules/term"
 	"healer/postgres/mark"
 	"healer/topology"
@@ -49,16 +50,14 @@ func (r Reader) Server(ctx context.Context, node string, conn *pgx.Conn) (histor
 }
 
 func (r Reader) journal(ctx context.Context, conn *pgx.Conn, into *history.Server) error {
-	rows, err := conn.Query(ctx, fmt.Sprintf(`select node, client, sequence, min(total), count(*), count(distinct op),
-		min(writer), max(writer) from %s group by 1, 2, 3`, pgx.Identifier{r.Namespace, "entries"}.Sanitize()))
-	if err != nil {
-		return err
-	}
+	rows := session.Query(ctx, conn, fmt.Sprintf(`select node, client, sequence,
+			min(total), count(*), count(distinct op), min(writer), max(writer)
+		from %s group by 1, 2, 3`, pgx.Identifier{r.Namespace, "entries"}.Sanitize()))
 	var e history.Entry
 	var node string
 	var client int
 	var sequence int64
-	_, err = pgx.ForEachRow(rows, []any{&node, &client, &sequence, &e.Of, &e.Rows, &e.Distinct, &e.First, &e.Last}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&node, &client, &sequence, &e.Of, &e.Rows, &e.Distinct, &e.First, &e.Last}, func() error {
 		e.Transaction = history.TransactionID(node, client, sequence)
 		into.Journal = append(into.Journal, e)
 		return nil
@@ -77,7 +76,9 @@ type table struct{ First, Name, Key, Number string }
 
 // tables reads every table with a primary key and a column tx.
 func (r Reader) tables(ctx context.Context, conn *pgx.Conn, into *history.Server) error {
-	rows, err := conn.Query(ctx, `select (select regexp_replace(relname, '_pkey$', '') from pg_class where oid = i.indexrelid), c.oid::regclass::text,
+	rows := session.Query(ctx, conn, `select
+			(select regexp_replace(relname, '_pkey$', '') from pg_class where oid = i.indexrelid),
+			c.oid::regclass::text,
 			(select string_agg(format('t.%I::text', attname), $$ || '/' || $$ order by array_position(i.indkey::int2[], attnum))
 				from pg_attribute where attrelid = c.oid and attnum = any(i.indkey)),
 			coalesce((select format('t.%I', attname) from pg_attribute where attrelid = c.oid and attnum <> all(i.indkey)
@@ -85,9 +86,6 @@ func (r Reader) tables(ctx context.Context, conn *pgx.Conn, into *history.Server
 		from pg_class c join pg_index i on i.indrelid = c.oid and i.indisprimary
 		where c.relnamespace = $1::regnamespace and c.relkind = 'r'
 			and exists (select from pg_attribute tx where tx.attrelid = c.oid and tx.attname = 'tx' and not tx.attisdropped)`, r.Namespace)
-	if err != nil {
-		return err
-	}
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[table])
 	if err != nil {
 		return err
@@ -104,14 +102,12 @@ func (r Reader) tables(ctx context.Context, conn *pgx.Conn, into *history.Server
 // rows reads the table. A value of column pad begins with the transaction that wrote it. A short one
 // shows nothing: it is sent with every write of the row, also by a writer that had an old one.
 func (t table) rows(ctx context.Context, conn *pgx.Conn) ([]history.Row, error) {
-	rows, err := conn.Query(ctx, fmt.Sprintf(`select concat_ws('@', %[1]s, to_jsonb(t) ->> 'born'), t::text, coalesce(%[4]s::text, 'null'), t.tx,
+	rows := session.Query(ctx, conn, fmt.Sprintf(`select concat_ws('@', %[1]s, to_jsonb(t) ->> 'born'),
+			t::text, coalesce(%[4]s::text, 'null'), t.tx,
 			case when length(to_jsonb(t) ->> 'pad') > %[3]d then split_part(to_jsonb(t) ->> 'pad', ' ', 1) else '' end,
 			coalesce((extract(epoch from pg_xact_commit_timestamp(t.xmin)) * 1000000)::bigint, 0),
 			concat_ws('@', to_jsonb(t) ->> 'parent', to_jsonb(t) ->> 'parent_born')
 		from %[2]s t order by (%[1]s) collate "C"`, t.Key, t.Name, kept, t.Number))
-	if err != nil {
-		return nil, err
-	}
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (history.Row, error) {
 		var x history.Row
 		err := row.Scan(&x.Key, &x.Value, &x.Number, &x.Transaction, &x.Wide, &x.At, &x.Parent)
@@ -120,13 +116,11 @@ func (t table) rows(ctx context.Context, conn *pgx.Conn) ([]history.Row, error) 
 }
 
 func (r Reader) sums(ctx context.Context, conn *pgx.Conn, into *history.Server) error {
-	rows, err := conn.Query(ctx, fmt.Sprintf(`select node, sum(balance)::text from %s group by 1`, pgx.Identifier{r.Namespace, "account"}.Sanitize()))
-	if err != nil {
-		return err
-	}
+	table := pgx.Identifier{r.Namespace, "account"}.Sanitize()
+	rows := session.Query(ctx, conn, `select node, sum(balance)::text from `+table+` group by 1`)
 	into.Sums = map[string]string{}
 	var node, sum string
-	_, err = pgx.ForEachRow(rows, []any{&node, &sum}, func() error { into.Sums[node] = sum; return nil })
+	_, err := pgx.ForEachRow(rows, []any{&node, &sum}, func() error { into.Sums[node] = sum; return nil })
 	return err
 }
 
@@ -154,10 +148,7 @@ func (r Reader) progress(ctx context.Context, conn *pgx.Conn, into *history.Serv
 	if len(by) > 0 {
 		sql = spockProgress
 	}
-	rows, err := conn.Query(ctx, sql)
-	if err != nil {
-		return err
-	}
+	rows := session.Query(ctx, conn, sql)
 	var name, lsn string
 	var enabled bool
 	_, err = pgx.ForEachRow(rows, []any{&name, &enabled, &lsn}, func() (err error) {
@@ -205,12 +196,12 @@ func (r Reader) marks(ctx context.Context, conn *pgx.Conn, into *history.Server)
 		return first
 	})
 	for _, name := range all {
-		if node, _, ok := mark.ParseHistory(conn.Config().Database, name); ok && node == into.Node {
+		if node, _, ok := mark.ParseHistory(database, name); ok && node == into.Node {
 			continue
 		}
-		if f, ok := mark.ParseFence(conn.Config().Database, name); ok {
+		if f, ok := mark.ParseFence(database, name); ok {
 			into.Left.Fences = append(into.Left.Fences, f.Fence.Origin)
-		} else if _, _, equal := mark.ParseEqual(conn.Config().Database, name); !equal && !strings.HasPrefix(name, mark.ProvensOf(conn.Config().Database)) &&
+		} else if _, _, equal := mark.ParseEqual(database, name); !equal && !strings.HasPrefix(name, mark.ProvensOf(database)) &&
 			!strings.HasPrefix(name, mark.Repair("")) && !strings.HasPrefix(name, term.RecordsOf(database)) && !slices.Contains(settings, name) {
 			into.Left.Marks = append(into.Left.Marks, name)
 		}
@@ -238,9 +229,5 @@ func (r Reader) locks(ctx context.Context, conn *pgx.Conn, into *history.Server)
 }
 
 func column(ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([]string, error) {
-	rows, err := conn.Query(ctx, sql, args...)
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
+	return pgx.CollectRows(session.Query(ctx, conn, sql, args...), pgx.RowTo[string])
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 )
 
 // Of the rows of a load one in activeOf is written again: all would crowd out the others.
@@ -121,12 +122,10 @@ func (c *client) purge(claims []claim) body {
 		for i, cl := range claims {
 			keys[i] = cl.item.key
 		}
-		rows, err := t.conn.Query(ctx, c.board.present().in(`delete from {item} where id = any($1) returning id::text`), keys)
-		if err != nil {
-			return err
-		}
+		sql := c.board.present().in(`delete from {item} where id = any($1) returning id::text`)
+		rows := session.Query(ctx, t.conn, sql, keys)
 		var key string
-		_, err = pgx.ForEachRow(rows, []any{&key}, func() error { t.did(history.Delete, "item", key, ""); return nil })
+		_, err := pgx.ForEachRow(rows, []any{&key}, func() error { t.did(history.Delete, "item", key, ""); return nil })
 		return err
 	}
 }

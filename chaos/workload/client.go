@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 	"healer/internal/concurrent/beat"
 )
 
@@ -29,7 +27,7 @@ type client struct {
 	// orders go before its own choices.
 	orders chan order
 
-	conn *pgx.Conn
+	session.Kept
 	// backend identifies the session on the server.
 	backend backend
 	// doubt is the last transaction while its outcome is unknown.
@@ -40,13 +38,13 @@ type client struct {
 	// found is as in history.Transaction.
 	found int64
 
-	mu  sync.Mutex
-	all []history.Transaction
+	log session.Log[history.Transaction]
 }
 
 func newClient(n Node, index, number int, o *Options, b *board) *client {
 	return &client{
 		node: n, number: number, keyed: (uint64(index)+o.Seed)%2 == 0, opts: o, board: b, //nolint:gosec // a small number
+		Kept:   session.Kept{On: n.On},
 		orders: make(chan order),
 		dice:   rand.New(rand.NewPCG(o.Seed, uint64(index)<<32|uint64(number))), //nolint:gosec // dice
 	}
@@ -54,7 +52,7 @@ func newClient(n Node, index, number int, o *Options, b *board) *client {
 
 // run writes until ctx ends.
 func (c *client) run(ctx context.Context) {
-	defer c.hangUp(ctx)
+	defer c.Close()
 	for ctx.Err() == nil {
 		if !c.connected(ctx) {
 			beat.Sleep(ctx, retryPause)
@@ -69,56 +67,27 @@ func (c *client) run(ctx context.Context) {
 
 // connected connects if there is no connection.
 func (c *client) connected(ctx context.Context) bool {
-	if c.conn != nil && !c.conn.IsClosed() {
+	if c.Conn != nil && !c.Conn.IsClosed() {
 		return true
 	}
-	c.hangUp(ctx)
+	c.Close()
 	ctx, cancel := context.WithTimeout(ctx, c.opts.OpLimit)
 	defer cancel()
-	conn, err := c.node.On.Connect(ctx)
-	if err != nil {
+	if c.Open(ctx) != nil {
 		return false
 	}
-	c.conn = conn
 	// A client that does not know its backend must not write, because it could not check
 	// later whether the session has ended.
-	if err := conn.QueryRow(ctx, backendSQL+` where pid = pg_backend_pid()`).Scan(&c.backend.pid, &c.backend.began); err != nil || c.resume(ctx) != nil {
-		c.hangUp(ctx)
+	err := c.Conn.QueryRow(ctx, backendSQL+` where pid = pg_backend_pid()`).Scan(&c.backend.pid, &c.backend.began)
+	if err != nil || c.resume(ctx) != nil {
+		c.Close()
 		return false
 	}
 	return true
 }
 
-func (c *client) hangUp(ctx context.Context) {
-	if c.conn == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-	defer cancel()
-	_ = c.conn.Close(ctx)
-	c.conn = nil
-}
-
 // since returns the offset from the start of the run.
 func (c *client) since() time.Duration { return time.Since(c.opts.Start) }
-
-func (c *client) transactions() []history.Transaction {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return append([]history.Transaction(nil), c.all...)
-}
-
-func (c *client) count(o history.Outcome) int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	n := 0
-	for i := range c.all {
-		if c.all[i].Outcome == o {
-			n++
-		}
-	}
-	return n
-}
 
 // errRollback is the error of a transaction that was rolled back on purpose.
 var errRollback = errors.New("rolled back on purpose")

@@ -38,13 +38,13 @@ func (c *client) settled(ctx context.Context) bool {
 	defer cancel()
 	d := c.doubt
 	var lives, prepared, there bool
-	err := c.conn.QueryRow(ctx, `select exists (`+backendSQL+` where pid = $1 and backend_start = $2),
+	err := c.Conn.QueryRow(ctx, `select exists (`+backendSQL+` where pid = $1 and backend_start = $2),
 		exists (select from pg_prepared_xacts where gid = $3)`, d.on.pid, d.on.began, d.gid()).Scan(&lives, &prepared)
 	if err != nil || lives {
 		return false
 	}
 	if prepared {
-		if _, err := c.conn.Exec(ctx, d.verb()+" prepared "+quote(d.gid())); err != nil {
+		if _, err := c.Conn.Exec(ctx, d.verb()+" prepared "+quote(d.gid())); err != nil {
 			return false
 		}
 		d.Outcome, err = d.ended()
@@ -55,7 +55,7 @@ func (c *client) settled(ctx context.Context) bool {
 	}
 	// A separate statement: the session may have ended after the snapshot of the first
 	// one.
-	if err := c.conn.QueryRow(ctx, `select exists (select from `+Namespace+`.entries where node = $1 and client = $2 and sequence = $3)`,
+	if err := c.Conn.QueryRow(ctx, `select exists (select from `+Namespace+`.entries where node = $1 and client = $2 and sequence = $3)`,
 		d.Node, d.Client, d.Sequence).Scan(&there); err != nil {
 		return false
 	}
@@ -75,7 +75,7 @@ func (c *client) isOpen(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.opts.OpLimit)
 	defer cancel()
-	err := c.conn.QueryRow(ctx, `select exists (select from `+Namespace+`.account where node = $1)`, c.node.Name).Scan(&c.opened)
+	err := c.Conn.QueryRow(ctx, `select exists (select from `+Namespace+`.account where node = $1)`, c.node.Name).Scan(&c.opened)
 	return err == nil && (c.opened || c.number == 0)
 }
 
@@ -89,7 +89,7 @@ func (c *client) finish(ctx context.Context) {
 		c.doubt = nil
 		c.record(d.transaction)
 	}
-	c.hangUp(ctx)
+	c.Close()
 }
 
 // resume finds out where a new connection's server stands: it may be a standby or a backup without the client's
@@ -97,12 +97,12 @@ func (c *client) finish(ctx context.Context) {
 // what it has forgotten.
 func (c *client) resume(ctx context.Context) error {
 	var prepared []string
-	err := c.conn.QueryRow(ctx, `select (select coalesce(max(sequence), 0) from `+Namespace+`.entries where node = $1 and client = $2),
+	err := c.Conn.QueryRow(ctx, `select (select coalesce(max(sequence), 0) from `+Namespace+`.entries where node = $1 and client = $2),
 		array(select gid from pg_prepared_xacts where starts_with(gid, $3)) where not pg_is_in_recovery()`,
 		c.node.Name, c.number, gidPrefix+history.ClientID(c.node.Name, c.number)+"/").Scan(&c.found, &prepared)
 	for _, gid := range prepared {
 		if err == nil && (c.doubt == nil || c.doubt.gid() != gid) {
-			_, err = c.conn.Exec(ctx, "rollback prepared "+quote(gid))
+			_, err = c.Conn.Exec(ctx, "rollback prepared "+quote(gid))
 		}
 	}
 	return err

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 )
 
 // The number of accounts of each node, and their initial balance.
@@ -15,11 +16,6 @@ const (
 	accounts = 10
 	opening  = 1000
 )
-
-// absentError means that a row to change does not exist.
-type absentError struct{ what string }
-
-func (e absentError) Error() string { return e.what + " does not exist" }
 
 // open creates the accounts of the client's node.
 func open(ctx context.Context, t *transaction) error {
@@ -49,7 +45,7 @@ func (c *client) transfer(ctx context.Context, t *transaction) error {
 			returning balance::text`, t.Node, p.id, p.by, t.ID).Scan(&balance)
 		key := fmt.Sprintf("%s/%d", t.Node, p.id)
 		if errors.Is(err, pgx.ErrNoRows) {
-			err = absentError{"account " + key}
+			err = fmt.Errorf("account %s does not exist", key)
 		}
 		if err != nil {
 			return err
@@ -61,19 +57,13 @@ func (c *client) transfer(ctx context.Context, t *transaction) error {
 
 // read reads the sums of all nodes.
 func read(ctx context.Context, t *transaction) error {
-	rows, err := t.conn.Query(ctx, `select node, sum(balance)::text from `+Namespace+`.account group by node order by node`)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var node, sum string
-		if err := rows.Scan(&node, &sum); err != nil {
-			return err
-		}
+	const sql = `select node, sum(balance)::text from ` + Namespace + `.account group by node order by node`
+	var node, sum string
+	_, err := pgx.ForEachRow(session.Query(ctx, t.conn, sql), []any{&node, &sum}, func() error {
 		t.did(history.Read, "account", node, sum)
-	}
-	return rows.Err()
+		return nil
+	})
+	return err
 }
 
 // nothing writes only the journal.

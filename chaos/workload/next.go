@@ -7,12 +7,12 @@ import (
 	"strconv"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 )
 
-// next runs one transaction and records it. It is not interrupted when ctx ends, because
-// its outcome would then be unknown.
+// next runs one transaction and records it.
 func (c *client) next(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.opts.OpLimit)
+	ctx, cancel := session.Turn(ctx, c.opts.OpLimit)
 	defer cancel()
 	o := c.order()
 	t := c.begin(o.kind)
@@ -37,7 +37,7 @@ func (c *client) next(ctx context.Context) {
 // begin creates the next transaction.
 func (c *client) begin(kind string) *transaction {
 	c.sequence++
-	return &transaction{conn: c.conn, keyed: c.keyed, Transaction: history.Transaction{
+	return &transaction{conn: c.Conn, keyed: c.keyed, Transaction: history.Transaction{
 		ID: history.TransactionID(c.node.Name, c.number, c.sequence), Node: c.node.Name, Client: c.number,
 		Sequence: c.sequence, Found: c.found, Began: c.since(), Kind: kind, Entries: 2 + c.dice.IntN(2),
 	}}
@@ -49,9 +49,7 @@ func (c *client) record(t *transaction) {
 	if t.Outcome == history.Failed {
 		t.Operations = nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.all = append(c.all, t.Transaction)
+	c.log.Add(t.Transaction)
 }
 
 // kind chooses the kind of the next transaction.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
+	"healer/chaos/internal/session"
 )
 
 // Namespace is the schema with all tables of the workload.
@@ -83,27 +85,10 @@ func Settings() map[string]string { return map[string]string{"max_prepared_trans
 // Setup creates the tables on every node. If a list of tables is replicated, they have to
 // be added to it before the clients start.
 func Setup(ctx context.Context, nodes ...Node) error {
-	names := make([]string, len(nodes))
-	for i, n := range nodes {
-		names[i] = n.Name
-	}
+	names := (&Options{Nodes: nodes}).names()
 	for _, n := range nodes {
-		if err := setup(ctx, n, Schema(names...)); err != nil {
+		if err := session.Exec(ctx, n.On, Schema(names...)...); err != nil {
 			return fmt.Errorf("workload: the tables on %s: %w", n.Name, err)
-		}
-	}
-	return nil
-}
-
-func setup(ctx context.Context, n Node, sql []string) error {
-	conn, err := n.On.Connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	for _, s := range sql {
-		if _, err := conn.Exec(ctx, s); err != nil {
-			return err
 		}
 	}
 	return nil

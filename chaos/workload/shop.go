@@ -2,11 +2,11 @@ package workload
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 )
 
 // The tables of the shop: purchases with their lines.
@@ -32,7 +32,7 @@ func (r Rates) Shop() bool { return r.Buy+r.Amend+r.Expire > 0 }
 // ownSeries gives the node with that index serial numbers that no other one has.
 func ownSeries(index, nodes int) (sql []string) {
 	for _, table := range []string{purchase, line} {
-		sql = append(sql, fmt.Sprintf(`alter sequence %s.%s_id_seq increment %d start %d restart`, Namespace, table, nodes, index+1))
+		sql = append(sql, session.OwnSeries(Namespace+"."+table, index, nodes))
 	}
 	return sql
 }
@@ -80,11 +80,8 @@ func (c *client) expire(ctx context.Context, t *transaction) error {
 
 // lock chooses purchases: $1 is the node, $2 is n.
 func (t *transaction) lock(ctx context.Context, which string, n int) ([]int64, error) {
-	rows, err := t.conn.Query(ctx, `select id from `+Namespace+`.purchase where `+which+` for update skip locked`, t.Node, n)
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[int64])
+	sql := `select id from ` + Namespace + `.purchase where ` + which + ` for update skip locked`
+	return pgx.CollectRows(session.Query(ctx, t.conn, sql, t.Node, n), pgx.RowTo[int64])
 }
 
 func (t *transaction) addLines(ctx context.Context, to []int64, n int) error {
@@ -96,10 +93,7 @@ func (t *transaction) addLines(ctx context.Context, to []int64, n int) error {
 // shop runs a statement, records the rows that it has written, and returns their numbers.
 func (t *transaction) shop(ctx context.Context, kind history.OperationKind, table, sql string, args ...any) (ids []int64, err error) {
 	family := map[string]string{purchase: "id", line: "parent"}[table]
-	rows, err := t.conn.Query(ctx, sql+` returning id, id || '@' || born, `+family+`::text`, args...)
-	if err != nil {
-		return nil, err
-	}
+	rows := session.Query(ctx, t.conn, sql+` returning id, id || '@' || born, `+family+`::text`, args...)
 	var id int64
 	o := history.Operation{Kind: kind, Table: table}
 	_, err = pgx.ForEachRow(rows, []any{&id, &o.Key, &o.Family}, func() error {

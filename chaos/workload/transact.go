@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 )
 
 // transaction is a transaction in progress.
@@ -76,7 +76,7 @@ func (t *transaction) perform(ctx context.Context, do body) (history.Outcome, er
 		return history.Failed, fmt.Errorf("the server answered %s to COMMIT", tag)
 	case err == nil:
 		return history.Committed, nil
-	case refused(err):
+	case session.Refused(err):
 		return history.Failed, err
 	default:
 		t.leave(ctx)
@@ -108,7 +108,7 @@ var errInDoubt = errors.New("in doubt")
 // twoPhases ends the transaction with PREPARE and COMMIT or ROLLBACK PREPARED. An error
 // in between leaves it in doubt, and the client settles that when it is connected again.
 func (t *transaction) twoPhases(ctx context.Context) (history.Outcome, error) {
-	if _, err := t.conn.Exec(ctx, "prepare transaction "+quote(t.gid())); refused(err) {
+	if _, err := t.conn.Exec(ctx, "prepare transaction "+quote(t.gid())); session.Refused(err) {
 		return history.Failed, err
 	} else if err != nil {
 		t.leave(ctx)
@@ -157,11 +157,4 @@ func (t *transaction) rollback(ctx context.Context) {
 // transaction too.
 func (t *transaction) leave(ctx context.Context) {
 	_ = t.conn.Close(ctx) // the socket is closed in any case
-}
-
-// refused reports whether the server returned an error and the session continues. If the
-// session ended, the outcome of the last statement is unknown.
-func refused(err error) bool {
-	var pg *pgconn.PgError
-	return errors.As(err, &pg) && pg.SeverityUnlocalized == "ERROR"
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 	"healer/chaos/snapshot"
 	"healer/internal/concurrent/beat"
 )
@@ -44,43 +45,29 @@ func (w *Workload) sample(ctx context.Context, n Node) {
 	s := snapshot.Sampler{
 		Node: n.Name, Nodes: w.opts.names(), Clients: w.opts.Clients, Journal: Namespace + ".entries", Start: w.opts.Start,
 	}
-	var conn *pgx.Conn
 	var unflushed pendingSample
-	end := func() {
-		unflushed = pendingSample{}
-		if conn != nil {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.opts.OpLimit)
-			defer cancel()
-			_ = conn.Close(ctx)
-			conn = nil
+	read := func(ctx context.Context, conn *pgx.Conn) error {
+		got, err := s.Read(ctx, conn)
+		if err != nil {
+			return err
 		}
+		w.samples.Add(got)
+		var written, flushed int64
+		if err := conn.QueryRow(ctx, logSQL).Scan(&written, &flushed); err != nil {
+			return err
+		}
+		for _, s := range unflushed.add(got, written, flushed) {
+			w.board.observe(s)
+		}
+		return nil
 	}
-	defer end()
+	kept := session.Kept{On: n.On}
+	defer kept.Close()
 	for beat.Sleep(ctx, w.opts.Sampling) {
-		limit, cancel := context.WithTimeout(ctx, w.opts.OpLimit)
-		var err error
-		if conn == nil {
-			conn, err = n.On.Connect(limit)
-		}
-		if err == nil {
-			got, rerr := s.Read(limit, conn)
-			err = rerr
-			if err == nil {
-				w.mu.Lock()
-				w.samples = append(w.samples, got)
-				w.mu.Unlock()
-				var written, flushed int64
-				err = conn.QueryRow(limit, logSQL).Scan(&written, &flushed)
-				if err == nil {
-					for _, s := range unflushed.add(got, written, flushed) {
-						w.board.observe(s)
-					}
-				}
-			}
+		limited, cancel := context.WithTimeout(ctx, w.opts.OpLimit)
+		if kept.Do(limited, read) != nil {
+			unflushed = pendingSample{}
 		}
 		cancel()
-		if err != nil {
-			end()
-		}
 	}
 }

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"sort"
-	"sync"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 )
 
 // Workload is the running set of clients. A client whose server is down keeps trying to
@@ -16,11 +16,8 @@ type Workload struct {
 	opts    Options
 	board   *board
 	clients []*client
-	stop    context.CancelFunc
-	done    sync.WaitGroup
-
-	mu      sync.Mutex
-	samples []history.Sample
+	stop    func()
+	samples session.Log[history.Sample]
 }
 
 // Record is the result of a workload.
@@ -38,26 +35,24 @@ func Start(ctx context.Context, o Options) (*Workload, error) {
 		return nil, err
 	}
 	w := &Workload{opts: o, board: newBoard(o.names(), o.Rows)}
+	var runs []func(context.Context)
 	for i, n := range o.Nodes {
 		if err := ready(ctx, n, o); err != nil {
 			return nil, fmt.Errorf("workload: %w", err)
 		}
 		if o.Rates.Shop() {
-			if err := setup(ctx, n, ownSeries(i, len(o.Nodes))); err != nil {
+			if err := session.Exec(ctx, n.On, ownSeries(i, len(o.Nodes))...); err != nil {
 				return nil, fmt.Errorf("workload: the sequences of %s: %w", n.Name, err)
 			}
 		}
 		for j := range o.Clients {
-			w.clients = append(w.clients, newClient(n, i, j, &w.opts, w.board))
+			c := newClient(n, i, j, &w.opts, w.board)
+			w.clients = append(w.clients, c)
+			runs = append(runs, c.run)
 		}
+		runs = append(runs, func(ctx context.Context) { w.sample(ctx, n) })
 	}
-	ctx, w.stop = context.WithCancel(ctx)
-	for _, c := range w.clients {
-		w.done.Go(func() { c.run(ctx) })
-	}
-	for _, n := range o.Nodes {
-		w.done.Go(func() { w.sample(ctx, n) })
-	}
+	w.stop = session.Start(ctx, runs)
 	return w, nil
 }
 
@@ -65,38 +60,30 @@ func Start(ctx context.Context, o Options) (*Workload, error) {
 // the servers that answer, limited by ctx. It can be called again.
 func (w *Workload) Stop(ctx context.Context) Record {
 	w.stop()
-	w.done.Wait()
 	var r Record
 	for _, c := range w.clients {
 		c.finish(ctx)
-		r.Transactions = append(r.Transactions, c.transactions()...)
+		r.Transactions = append(r.Transactions, c.log.All()...)
 	}
 	sort.SliceStable(r.Transactions, func(i, j int) bool { return r.Transactions[i].Began < r.Transactions[j].Began })
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	r.Samples = slices.Clone(w.samples)
+	r.Samples = slices.Clone(w.samples.All())
 	sort.SliceStable(r.Samples, func(i, j int) bool { return r.Samples[i].At < r.Samples[j].At })
 	return r
 }
 
 // Committed returns how many transactions a node has acknowledged so far.
-func (w *Workload) Committed(node string) int {
-	n := 0
-	for _, c := range w.clients {
-		if c.node.Name == node {
-			n += c.count(history.Committed)
-		}
-	}
-	return n
-}
+func (w *Workload) Committed(node string) int { return w.count(node, history.Committed) }
 
 // Failures returns how many did not commit, or may not have, including those that were
 // rolled back on purpose.
-func (w *Workload) Failures(node string) int {
-	n := 0
+func (w *Workload) Failures(node string) int { return w.count(node, history.Failed, history.Unknown) }
+
+func (w *Workload) count(node string, outcomes ...history.Outcome) (n int) {
 	for _, c := range w.clients {
-		if c.node.Name == node {
-			n += c.count(history.Failed) + c.count(history.Unknown)
+		for _, t := range c.log.All() {
+			if t.Node == node && slices.Contains(outcomes, t.Outcome) {
+				n++
+			}
 		}
 	}
 	return n
@@ -110,7 +97,7 @@ func ready(ctx context.Context, n Node, o Options) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	defer session.Hangup(conn)
 	var prepared int
 	var there bool
 	err = conn.QueryRow(ctx, `select current_setting('max_prepared_transactions')::int, to_regclass($1) is not null`,
