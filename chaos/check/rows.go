@@ -46,14 +46,9 @@ func equal(f *facts) (found []string) {
 		want := byKey(first.Tables[table])
 		for _, s := range f.Servers[1:] {
 			got := byKey(s.Tables[table])
-			keys := map[string]bool{}
-			for k := range want {
-				keys[k] = true
-			}
-			for k := range got {
-				keys[k] = true
-			}
-			for _, k := range slices.Sorted(maps.Keys(keys)) {
+			either := maps.Clone(want)
+			maps.Copy(either, got)
+			for _, k := range slices.Sorted(maps.Keys(either)) {
 				a, onA := want[k]
 				b, onB := got[k]
 				if f.rewritten(table) {
@@ -140,10 +135,7 @@ func (f *facts) model() model {
 
 // winners returns the writes of a row that may be the last.
 func (m model) winners(table, key string) []write {
-	var all []write
-	all = append(all, m.writes[table][key]...)
-	all = append(all, m.truncated[table]...)
-	return last(all)
+	return last(slices.Concat(m.writes[table][key], m.truncated[table]))
 }
 
 // wideners returns the writes of a row's large value that may be the last of these.

@@ -107,13 +107,9 @@ func natsLeaderLoss(ctx context.Context, w World, _ Fault, a *Active) error {
 		return err
 	}
 	a.Node = leader
-	g, err := w.Agent(leader)
-	if err != nil {
+	if err := agentKill(ctx, w, Fault{Node: leader}, a); err != nil {
 		return err
 	}
-	a.onHeal(func(context.Context) error { return start(g) })
-	g.Kill()
-	err = ended(g, a)
 	a.Proof += "; it led the stream, beside " + leader
-	return err
+	return nil
 }

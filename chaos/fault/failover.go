@@ -3,7 +3,8 @@ package fault
 import (
 	"context"
 	"fmt"
-	"time"
+
+	"healer/internal/concurrent/beat"
 )
 
 // Standby is how the physical standby of a node is set up.
@@ -62,10 +63,8 @@ func failover(ctx context.Context, w World, f Fault, a *Active) error {
 
 // fallBehind lets the clients write for the fault's delay.
 func (f Fault) fallBehind(ctx context.Context) error {
-	select {
-	case <-time.After(f.Delay):
-		return nil
-	case <-ctx.Done():
+	if !beat.Sleep(ctx, f.Delay) {
 		return context.Cause(ctx)
 	}
+	return nil
 }
