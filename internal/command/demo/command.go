@@ -30,7 +30,11 @@ func Command() *cobra.Command {
 Starts real PostgreSQL servers that replicate to each other both ways, an agent for
 each, and writes on all of them. Then it cuts a link, so that one node falls behind,
 kills another, waits for the recovery, starts the killed node again, and compares
-every row of every table on every node.
+every row of every table on every node. The agents have the settings that healer init writes.
+
+With --keep the cluster is then yours, to try your own application on. The demo prints
+each node's connection string, also as DATABASE_URL, the address of the console, and
+shell commands that kill and start a node.
 
 It stops and removes everything that it started. It exits 0 only if every row is equal on
 all nodes.`),
@@ -51,7 +55,12 @@ all nodes.`),
 		if err := o.check(); err != nil {
 			return &cli.Exit{Code: exitUsage, Err: err}
 		}
-		_, err := Run(cmd.Context(), o, streams(cmd))
+		program, err := os.Executable()
+		if err != nil {
+			return exit(err)
+		}
+		o.Program = program
+		_, err = Run(cmd.Context(), o, streams(cmd))
 		return exit(err)
 	}
 	return cmd

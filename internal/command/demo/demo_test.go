@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -55,12 +56,40 @@ func TestRoles(t *testing.T) {
 }
 
 // streamsOf is standard output and error of a run.
-type streamsOf struct{ out, err bytes.Buffer }
+type streamsOf struct {
+	out bytes.Buffer
+	err transcript
+}
+
+// transcript can be read while the demo writes it.
+type transcript struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (s *transcript) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.text.Write(p)
+}
+
+func (s *transcript) String() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.text.String()
+}
 
 // runWith runs the demo with another program as healer, and checks that nothing is left of it.
 func runWith(t *testing.T, ctx context.Context, program string, o Options) (Report, *streamsOf, error) { //nolint:revive // t first
 	t.Helper()
-	dir := filepath.Join(t.TempDir(), "demo")
+	var s streamsOf
+	report, err := s.run(ctx, t, program, o)
+	return report, &s, err
+}
+
+func (s *streamsOf) run(ctx context.Context, t *testing.T, program string, o Options) (Report, error) {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "Ann's demo") // the printed commands have to quote it
 	o.Program, o.Dir, o.JSON = program, dir, true
 	if err := os.Chmod(filepath.Dir(filepath.Dir(dir)), 0o755); err != nil { // the servers' user must get there
 		t.Fatal(err)
@@ -68,17 +97,17 @@ func runWith(t *testing.T, ctx context.Context, program string, o Options) (Repo
 	if err := os.Chmod(filepath.Dir(dir), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	var s streamsOf
 	report, err := Run(ctx, o, IO{Out: &s.out, Err: &s.err})
 	if _, serr := os.Stat(dir); !errors.Is(serr, os.ErrNotExist) {
 		t.Errorf("the demo left %s behind: %v", dir, serr)
 	}
-	return report, &s, err
+	return report, err
 }
 
 // TestAgentThatEnds: the demo reports why in one JSON object, and cleans up.
 func TestAgentThatEnds(t *testing.T) {
 	pgtest.NeedsServers(t)
+	t.Parallel()
 	program := filepath.Join(t.TempDir(), "healer")
 	if err := os.WriteFile(program, []byte("#!/bin/sh\necho no such luck\nexit 3\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -97,6 +126,7 @@ func TestAgentThatEnds(t *testing.T) {
 // TestInterruption interrupts the run at several moments of its start.
 func TestInterruption(t *testing.T) {
 	pgtest.NeedsServers(t)
+	t.Parallel()
 	program := filepath.Join(t.TempDir(), "healer")
 	if err := os.WriteFile(program, []byte("#!/bin/sh\nexec sleep 1000\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -113,7 +143,7 @@ func TestInterruption(t *testing.T) {
 }
 
 func TestWatcher(t *testing.T) {
-	w := newWatcher()
+	var w watcher
 	old, err := events.New(events.Fact{Cluster: "demo", Kind: events.NodeFailed, Node: "n1"}, "n2", time.Now(), nil)
 	if err != nil {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ type Options struct {
 	Dir string
 	// JSON writes one JSON object to standard output at the end, and nothing else.
 	JSON bool
-	// Program is the healer binary for the agents; empty for this one.
+	// Program is the healer binary for the agents.
 	Program string
 
 	// onEvent gets every event, for tests; it may be nil.

@@ -2,8 +2,6 @@ package demo
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -21,107 +19,70 @@ const (
 	queryLimit = 2 * time.Second
 )
 
-// startPolling reads the nodes for the view, each in its own session, until the end of the run, not only of this step.
-func (r *run) startPolling(ctx context.Context) {
+// repeat calls f after every pause until the end of the run, not only of this step.
+func (r *run) repeat(ctx context.Context, pause time.Duration, f func(context.Context)) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	var polling sync.WaitGroup
-	r.onEnd(func() { cancel(); polling.Wait() })
-	for _, s := range r.cluster.Mesh.Nodes() {
-		polling.Go(func() {
-			for ctx.Err() == nil {
-				if err := r.pollNode(ctx, s); err != nil && ctx.Err() == nil {
-					running := s.Running()
-					r.life(s.Name(), func(l *show.Life) { l.Server = running })
-				}
-				beat.Sleep(ctx, progressEvery)
-			}
-		})
-	}
+	var running sync.WaitGroup
+	r.onEnd(running.Wait)
+	r.onEnd(cancel)
+	running.Go(func() {
+		for beat.Sleep(ctx, pause) {
+			f(ctx)
+		}
+	})
 }
 
-// progressSQL reads a node's own position and its progress.
-const progressSQL = `
-	select s.subname, s.subenabled, coalesce(o.remote_lsn, '0/0')::text, pg_current_wal_flush_lsn()::text
-	from pg_subscription s
-	left join pg_replication_origin_status o on o.external_id = 'pg_' || s.oid
-	where s.subdbid = (select oid from pg_database where datname = current_database())`
+// progress is a node's own position, and by subscription what it has applied and whether that is disabled.
+type progress struct {
+	Head     topology.LSN
+	Applied  map[string]topology.LSN
+	Disabled map[string]bool
+}
 
-// pollNode reads one node until an error.
-func (r *run) pollNode(ctx context.Context, s *localpg.Server) error {
-	dial, cancel := context.WithTimeout(ctx, queryLimit)
+func readProgress(ctx context.Context, s *localpg.Server) (progress, error) {
+	return localpg.Value[progress](ctx, s, `
+		select json_build_object('head', pg_current_wal_flush_lsn(),
+			'applied', json_object_agg(s.subname, coalesce(o.remote_lsn, '0/0')),
+			'disabled', json_object_agg(s.subname, not s.subenabled))
+		from pg_subscription s
+		left join pg_replication_origin_status o on o.external_id = 'pg_' || s.oid
+		where s.subdbid = (select oid from pg_database where datname = current_database())`)
+}
+
+// showProgress reads a node for the view.
+func (r *run) showProgress(ctx context.Context, s *localpg.Server) {
+	ctx, cancel := context.WithTimeout(ctx, queryLimit)
 	defer cancel()
-	conn, err := s.Connect(dial)
+	node := s.Name()
+	p, err := readProgress(ctx, s)
+	r.life(node, func(l *show.Life) { l.Server = s.Running() })
 	if err != nil {
-		return err
+		return
 	}
-	defer func() {
-		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		_ = conn.Close(end)
-	}()
-	for ctx.Err() == nil {
-		u := show.Progress{
-			Heads:   map[string]topology.LSN{},
-			Applied: map[string]map[string]topology.LSN{s.Name(): {}}, Fenced: map[string][]string{},
+	u := show.Progress{Node: node, Head: p.Head, Applied: map[string]topology.LSN{}}
+	for _, origin := range r.opts.names() {
+		sub := localpg.SubscriptionName(node, origin)
+		u.Applied[origin] = p.Applied[sub]
+		if p.Disabled[sub] {
+			u.Fenced = append(u.Fenced, origin)
 		}
-		query, cancel := context.WithTimeout(ctx, queryLimit)
-		rows, err := conn.Query(query, progressSQL)
-		if err == nil {
-			for rows.Next() {
-				var sub, applied, head string
-				var enabled bool
-				err = rows.Scan(&sub, &enabled, &applied, &head)
-				if err == nil {
-					r.addProgress(&u, s.Name(), sub, enabled, applied, head)
-				}
-			}
-			rows.Close()
-			err = rows.Err()
+	}
+	r.view.Show(u)
+}
+
+// showRates updates the rates in the view from now on.
+func (r *run) showRates(ctx context.Context) {
+	before, at := r.work.Stats(), time.Now()
+	r.repeat(ctx, ratesEvery, func(context.Context) {
+		now, stats := time.Now(), r.work.Stats()
+		u := show.Rates{At: r.now()}
+		for i, s := range stats {
+			u.Nodes = append(u.Nodes, show.Rate{
+				Node: s.Node, Total: s.Transactions,
+				PerSecond: float64(s.Transactions-before[i].Transactions) / now.Sub(at).Seconds(),
+			})
 		}
-		cancel()
-		if err != nil {
-			return err
-		}
-		u.At = r.now()
-		r.life(s.Name(), func(l *show.Life) { l.Server = true })
+		before, at = stats, now
 		r.view.Show(u)
-		beat.Sleep(ctx, progressEvery)
-	}
-	return nil
-}
-
-func (r *run) addProgress(u *show.Progress, node, sub string, enabled bool, applied, head string) {
-	for _, origin := range r.cluster.Mesh.Names() {
-		if localpg.SubscriptionName(node, origin) != sub {
-			continue
-		}
-		at, err := topology.ParseLSN(applied)
-		if err == nil {
-			u.Applied[node][origin] = at
-		}
-		if !enabled {
-			u.Fenced[node] = append(u.Fenced[node], origin)
-		}
-	}
-	if at, err := topology.ParseLSN(head); err == nil {
-		u.Heads[node] = at
-	}
-}
-
-// final is an error after which waiting makes no sense.
-type final struct{ error }
-
-// poll calls cond repeatedly until it succeeds, ctx ends, or its error is final. The error says
-// what is still missing.
-func poll(ctx context.Context, cond func(context.Context) error) error {
-	for {
-		var end final
-		err := cond(ctx)
-		if err == nil || ctx.Err() != nil || errors.As(err, &end) {
-			return err
-		}
-		if !beat.Sleep(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
-		}
-	}
+	})
 }

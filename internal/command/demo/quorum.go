@@ -9,11 +9,11 @@ import (
 
 	"healer/internal/command/demo/show"
 	"healer/internal/command/demo/workload"
-	"healer/internal/lab/localpg"
+	"healer/internal/lab/localcluster"
 )
 
-// leastSignUps is how many commits are acknowledged before the last links are cut.
-const leastSignUps = 1000
+// leastSignUps is how many commits are acknowledged before the last links are cut, and isolatedSignUps how many after.
+const leastSignUps, isolatedSignUps = 1000, 100
 
 // withQuorum adds the steps that show quorum commit. The commits are counted while the killed node is still down.
 func (r *run) withQuorum(steps []step) []step {
@@ -28,21 +28,23 @@ func (r *run) withQuorum(steps []step) []step {
 	return steps
 }
 
-func (r *run) signUp(ctx context.Context) (_ string, err error) {
-	r.signUps, err = r.work.SignUp(r.opts.Kill)
-	if err != nil {
-		return "", err
-	}
-	err = poll(ctx, func(context.Context) error {
-		if n := len(r.signUps.Acknowledged()); n < leastSignUps {
-			return fmt.Errorf("only %d commits have been acknowledged to the demo's client, and the demo needs %d to continue", n, leastSignUps)
-		}
-		return nil
-	})
+func (r *run) signUp(ctx context.Context) (string, error) {
+	r.signUps = r.work.SignUp(r.cluster.Mesh.Node(r.opts.Kill))
+	err := r.awaitSignUps(ctx, leastSignUps)
 	return fmt.Sprintf("%d commits are acknowledged, and the client goes on", leastSignUps), err
 }
 
-// isolate is the moment from which a node without a quorum would acknowledge commits that nobody else gets.
+func (r *run) awaitSignUps(ctx context.Context, least int) error {
+	return localcluster.Await(ctx, func(context.Context) error {
+		if n := len(r.signUps.Acknowledged()); n < least {
+			return fmt.Errorf("only %d commits have been acknowledged, and the demo needs %d to continue", n, least)
+		}
+		return nil
+	})
+}
+
+// isolate is the moment from which no other server gets the node's commits. The other agents still store and confirm
+// them, over connections of their own: without a quorum, they would be lost with the node.
 func (r *run) isolate(ctx context.Context) (string, error) {
 	node := r.opts.Kill
 	for _, to := range r.opts.cutOff() {
@@ -51,29 +53,27 @@ func (r *run) isolate(ctx context.Context) (string, error) {
 			r.view.Show(show.Cut{At: r.now(), From: node, To: to})
 		}
 	}
-	return "its commits wait, and none is acknowledged", poll(ctx, func(ctx context.Context) error {
-		waits, err := localpg.Value[bool](ctx, r.cluster.Mesh.Node(node), `select exists (select from pg_stat_activity
-			where wait_event = 'SyncRep' and query_start < clock_timestamp() - interval '200ms')`)
-		if err == nil && !waits {
-			err = errors.New("no commit waits")
-		}
-		return err
-	})
+	err := r.awaitSignUps(ctx, len(r.signUps.Acknowledged())+isolatedSignUps)
+	return fmt.Sprintf("%d more commits are acknowledged, which the other agents have stored", isolatedSignUps), err
 }
 
+// count waits, because the survivors may apply what their agents have stored after the first recovery.
 func (r *run) count(ctx context.Context) (string, error) {
 	acknowledged := r.signUps.Acknowledged()
-	c := &Commits{Acknowledged: int64(len(acknowledged)), Present: int64(len(acknowledged))}
-	for _, n := range r.opts.survivors() {
-		present, err := workload.Present(ctx, r.cluster.Mesh.Node(n), acknowledged)
-		if err != nil {
-			return "", err
+	err := localcluster.Await(ctx, func(ctx context.Context) error {
+		c := &Commits{Acknowledged: int64(len(acknowledged)), Present: int64(len(acknowledged))}
+		for _, n := range r.opts.survivors() {
+			present, err := workload.Present(ctx, r.cluster.Mesh.Node(n), acknowledged)
+			if err != nil {
+				return err
+			}
+			c.Present = min(c.Present, present)
 		}
-		c.Present = min(c.Present, present)
-	}
-	r.report.Commits = c
-	if c.Present < c.Acknowledged {
-		return "", errors.New(c.String())
-	}
-	return c.String(), nil
+		r.report.Commits = c
+		if c.Present < c.Acknowledged {
+			return errors.New(c.String())
+		}
+		return nil
+	})
+	return fmt.Sprint(r.report.Commits), err
 }

@@ -1,7 +1,6 @@
 package demo
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -83,11 +82,16 @@ func (r Report) lines() []string {
 	if r.Error != "" {
 		return append([]string{"the demo did not finish: " + r.Error}, r.Differences...)
 	}
+	replayed := "no gap was left to replay" // the agents' stores have closed it
+	if r.Source != "" {
+		replayed = fmt.Sprintf("%d transactions replayed from %s to %s",
+			r.TransactionsRecovered, r.Source, byNode("%s (lacked %d)", r.Laggards))
+	}
 	lines := []string{
 		fmt.Sprintf("detected %s after the kill, verified after %s", seconds(r.DetectedAfterMS), seconds(r.VerifiedAfterMS)),
-		fmt.Sprintf("%d transactions replayed from %s to %s, %d rows repaired", r.TransactionsRecovered,
-			cmp.Or(r.Source, "nobody"), r.lagging(), r.RowsRepaired),
-		fmt.Sprintf("survivors wrote on: %s; longest pause of a writer %d ms", counts(r.WritesDuringRecovery), r.LongestPauseMS),
+		fmt.Sprintf("%s, %d rows repaired", replayed, r.RowsRepaired),
+		fmt.Sprintf("survivors wrote on: %s; longest pause of a writer %d ms",
+			byNode("%s %d transactions", r.WritesDuringRecovery), r.LongestPauseMS),
 		fmt.Sprintf("%s rejoined %s after its start", r.FailedNode, seconds(r.RejoinedAfterMS)),
 	}
 	if r.Commits != nil {
@@ -101,21 +105,11 @@ func (r Report) lines() []string {
 	return append(lines, r.Differences...)
 }
 
-func (r Report) lagging() string {
-	if len(r.Laggards) == 0 {
-		return "nobody"
-	}
-	parts := make([]string, 0, len(r.Laggards))
-	for _, n := range slices.Sorted(maps.Keys(r.Laggards)) {
-		parts = append(parts, fmt.Sprintf("%s (lacked %d)", n, r.Laggards[n]))
-	}
-	return strings.Join(parts, ", ")
-}
-
-func counts(by map[string]int64) string {
-	parts := make([]string, 0, len(by))
-	for _, n := range slices.Sorted(maps.Keys(by)) {
-		parts = append(parts, fmt.Sprintf("%s %d transactions", n, by[n]))
+// byNode lists each node with its number.
+func byNode(format string, counts map[string]int64) string {
+	var parts []string
+	for _, n := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprintf(format, n, counts[n]))
 	}
 	return strings.Join(parts, ", ")
 }

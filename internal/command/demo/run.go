@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/signal"
 	"slices"
 	"sync"
@@ -37,7 +36,7 @@ type run struct {
 	dir     string
 	cluster *localcluster.Cluster
 	work    *workload.Workload
-	watch   *watcher
+	watch   watcher
 	killed  time.Time
 	burst   workload.Burst
 	signUps *workload.SignUps
@@ -64,9 +63,7 @@ func Run(ctx context.Context, o Options, io IO) (Report, error) {
 	defer stopSignals()
 	context.AfterFunc(signalled, interrupt)
 
-	r := &run{
-		opts: o, begin: time.Now(), report: newReport(o), watch: newWatcher(), lives: map[string]show.Life{},
-	}
+	r := &run{opts: o, begin: time.Now(), report: newReport(o), lives: map[string]show.Life{}}
 	r.view = r.presenter(io, interrupt)
 	defer r.end()
 	err := r.story(ctx)
@@ -126,29 +123,10 @@ func (r *run) finish(ctx context.Context, io IO, failed error) error {
 		}
 		return err
 	}
-	out := io.Out
 	if r.opts.JSON {
-		out = io.Err
+		return errors.Join(err, r.keep(ctx, io.Err))
 	}
-	for _, l := range r.howToReach() {
-		fmt.Fprintln(out, l)
-	}
-	<-ctx.Done()
-	return err
-}
-
-// howToReach shows how to connect to the cluster that was kept.
-func (r *run) howToReach() []string {
-	program, err := r.program()
-	if err != nil {
-		program = "healer"
-	}
-	lines := []string{"", "the cluster runs on; Ctrl-C ends it and removes " + r.dir}
-	for _, n := range r.opts.names() {
-		a := r.cluster.Addr(n)
-		lines = append(lines, fmt.Sprintf("  %s  psql %q   http://%s/   log %s", n, a.DSN, a.API, r.cluster.Agent(n).Log()))
-	}
-	return append(lines, "  "+program+" status --config "+r.cluster.Path())
+	return errors.Join(err, r.keep(ctx, io.Out))
 }
 
 // onEnd registers a function that stops something.
@@ -197,11 +175,4 @@ func (r *run) saw(e events.Event) {
 	if ok {
 		r.life(e.Subject, func(l *show.Life) { l.Verdict = verdict })
 	}
-}
-
-func (r *run) program() (string, error) {
-	if r.opts.Program != "" {
-		return r.opts.Program, nil
-	}
-	return os.Executable()
 }

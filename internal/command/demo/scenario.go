@@ -11,6 +11,7 @@ import (
 	"healer/events"
 	"healer/internal/command/demo/compare"
 	"healer/internal/command/demo/show"
+	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/topology"
 )
@@ -152,6 +153,10 @@ func (r *run) awaitRejoined(ctx context.Context) (string, error) {
 
 func (r *run) settle(ctx context.Context) (string, error) {
 	r.work.Stop()
+	// The agents may still be at work on the rows of the node that has returned.
+	if err := r.awaitAgents(ctx, r.cluster.Healthy); err != nil {
+		return "", err
+	}
 	if err := r.cluster.Mesh.WaitCaughtUp(ctx); err != nil {
 		return "", err
 	}
@@ -163,20 +168,14 @@ func (r *run) settle(ctx context.Context) (string, error) {
 }
 
 func (r *run) compare(ctx context.Context) (string, error) {
-	nodes := make([]compare.Node, 0, r.opts.Nodes)
-	for _, s := range r.cluster.Mesh.Nodes() {
-		nodes = append(nodes, compare.Node{Name: s.Name(), On: s})
-	}
-	res, err := compare.Tables(ctx, nodes)
+	res, err := compare.Tables(ctx, r.cluster.Mesh.Nodes())
 	if err != nil {
 		return "", err
 	}
-	r.report.Converged = res.Equal()
+	r.report.Converged = res.Differing == 0
 	r.report.TablesCompared, r.report.RowsCompared, r.report.RowsDiffering = res.Tables, res.Rows, res.Differing
-	for _, d := range res.Differences {
-		r.report.Differences = append(r.report.Differences, d.String())
-	}
-	if !res.Equal() {
+	r.report.Differences = res.Differences
+	if !r.report.Converged {
 		return "", fmt.Errorf("%w: %d rows differ", ErrNotConverged, res.Differing)
 	}
 	return fmt.Sprintf("%d rows of %d tables are equal on %s", res.Rows, res.Tables, strings.Join(r.opts.names(), ", ")), nil
@@ -188,10 +187,10 @@ func (r *run) makeGap(ctx context.Context) (string, error) {
 	r.cluster.Mesh.Link(node, late).Cut()
 	r.view.Show(show.Cut{At: r.now(), From: node, To: late})
 	var err error
-	onEvent := int64(0)
-	r.burst, err = r.work.Burst(ctx, node, r.opts.Rows, func(done int64) {
-		if done-onEvent >= int64(r.opts.Rows)/5 {
-			onEvent = done
+	var noted int64
+	r.burst, err = r.work.Burst(ctx, r.cluster.Mesh.Node(node), r.opts.Rows, func(done int64) {
+		if done-noted >= max(1000, int64(r.opts.Rows)/5) {
+			noted = done
 			r.note("%d of %d rows written", done, r.opts.Rows)
 		}
 	})
@@ -207,9 +206,13 @@ func (r *run) makeGap(ctx context.Context) (string, error) {
 		if n == late {
 			continue
 		}
-		if err := poll(ctx, func(ctx context.Context) error { return r.hasApplied(ctx, n, node, at) }); err != nil {
+		err := localcluster.Await(ctx, func(ctx context.Context) error { return r.hasApplied(ctx, n, node, at) })
+		if err != nil {
 			return "", err
 		}
+	}
+	if r.watch.count()[events.LinkRelayed] > 0 {
+		return fmt.Sprintf("%d rows took so long that the agents relay them to %s", r.burst.Rows, late), nil
 	}
 	if err := r.hasApplied(ctx, late, node, at); err == nil {
 		return "", errors.New(late + " still received the test rows, so the demo failed to cut its replication link")
@@ -224,7 +227,7 @@ func (r *run) position(ctx context.Context, node string) (topology.LSN, error) {
 	if err != nil {
 		return 0, err
 	}
-	if _, err := r.work.Burst(ctx, node, 1, nil); err != nil {
+	if _, err := r.work.Burst(ctx, r.cluster.Mesh.Node(node), 1, func(int64) {}); err != nil {
 		return 0, err
 	}
 	return topology.ParseLSN(text)
@@ -232,27 +235,18 @@ func (r *run) position(ctx context.Context, node string) (topology.LSN, error) {
 
 // hasApplied is an error unless the node has applied everything of origin up to at.
 func (r *run) hasApplied(ctx context.Context, node, origin string, at topology.LSN) error {
-	text, err := localpg.Value[string](ctx, r.cluster.Mesh.Node(node), `
-		select coalesce(max(o.remote_lsn), '0/0')::text from pg_subscription s
-		join pg_replication_origin_status o on o.external_id = 'pg_' || s.oid
-		where s.subname = $1`, localpg.SubscriptionName(node, origin))
-	if err != nil {
-		return err
-	}
-	has, err := topology.ParseLSN(text)
-	if err == nil && has < at {
+	p, err := readProgress(ctx, r.cluster.Mesh.Node(node))
+	if has := p.Applied[localpg.SubscriptionName(node, origin)]; err == nil && has < at {
 		err = fmt.Errorf("%s has applied the changes from %s only up to LSN %s, and has not yet reached LSN %s", node, origin, has, at)
 	}
 	return err
 }
 
-// share lets a survivor change rows of the gap. The laggard skips these changes, because it lacks
-// the rows. Replaying the gap alone would leave it with the old rows.
+// share lets a survivor change rows of the gap. The laggard gets these changes before the rows, so
+// they have to wait for the replay, or the rows have to be repaired after it.
 func (r *run) share(context.Context) (string, error) {
 	orders := r.burst.Orders[max(0, len(r.burst.Orders)-sharedOrders):]
-	if err := r.work.Share(r.opts.ahead(), orders); err != nil {
-		return "", err
-	}
+	r.work.Share(r.cluster.Mesh.Node(r.opts.ahead()), orders)
 	return fmt.Sprintf("%s changes and deletes %d orders of %s", r.opts.ahead(), len(orders), r.opts.Kill), nil
 }
 

@@ -7,16 +7,15 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
-	"time"
 
+	"healer/config"
 	"healer/events"
 	"healer/events/natsbus"
 	"healer/internal/command/demo/show"
 	"healer/internal/command/demo/workload"
-	"healer/internal/concurrent/beat"
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
+	"healer/internal/setup/initial"
 )
 
 func (r *run) startServers(ctx context.Context) (string, error) {
@@ -32,27 +31,25 @@ func (r *run) startServers(ctx context.Context) (string, error) {
 	if r.opts.Dir != "" {
 		opts.Dir = filepath.Join(r.dir, "servers")
 	}
-	agents, err := r.agentOptions()
-	if err != nil {
+	if err := os.WriteFile(r.tokenFile(), []byte(rand.Text()+"\n"), 0o600); err != nil {
 		return "", err
 	}
-	r.cluster, err = localcluster.Start(ctx, opts, agents)
+	own := fmt.Sprintf("commit: %s\napi: {token_file: %q}", r.opts.Commit, r.tokenFile())
+	r.cluster, err = localcluster.Start(ctx, opts, localcluster.Options{
+		Name: clusterName, Program: r.opts.Program, Dir: r.dir, Settings: initial.Settings(config.EngineNative) + own,
+	})
 	if err != nil {
 		return "", err
 	}
 	r.onEnd(func() { _ = r.cluster.Close() })
-	r.startPolling(ctx)
+	for _, s := range r.cluster.Mesh.Nodes() {
+		r.repeat(ctx, progressEvery, func(ctx context.Context) { r.showProgress(ctx, s) })
+	}
 	return fmt.Sprintf("PostgreSQL %s on %d nodes", inst.Version, r.opts.Nodes), nil
 }
 
-// agentOptions gives the agents a token, so that users can try commands that need one.
-func (r *run) agentOptions() (localcluster.Options, error) {
-	token := filepath.Join(r.dir, "api.token")
-	program, err := r.program()
-	settings := fmt.Sprintf("commit: %s\napi: {token_file: %q}", r.opts.Commit, token)
-	return localcluster.Options{Name: clusterName, Program: program, Dir: r.dir, Settings: settings},
-		errors.Join(err, os.WriteFile(token, []byte(rand.Text()+"\n"), 0o600))
-}
+// tokenFile has the agents' token, so that users can try commands that need one.
+func (r *run) tokenFile() string { return filepath.Join(r.dir, "api.token") }
 
 func (r *run) startAgents(ctx context.Context) (string, error) {
 	if err := r.cluster.StartAgents(); err != nil {
@@ -80,12 +77,9 @@ func (r *run) subscribe(ctx context.Context) error {
 		return err
 	}
 	r.onEnd(client.Close)
-	err = poll(ctx, func(context.Context) error {
+	err = r.awaitAgents(ctx, func(context.Context) error {
 		if client.Connected() {
 			return nil
-		}
-		if err := r.agentsEnded(); err != nil {
-			return err
 		}
 		return errors.New("cannot connect to the NATS server of any agent")
 	})
@@ -96,22 +90,29 @@ func (r *run) subscribe(ctx context.Context) error {
 	return err
 }
 
-// agentsEnded is an error if an agent has ended that should run.
-func (r *run) agentsEnded() error {
-	for _, n := range r.opts.names() {
-		if err := r.cluster.Agent(n).Ended(); err != nil {
-			return final{err}
+// awaitAgents waits for cond, and gives up as soon as an agent has ended.
+func (r *run) awaitAgents(ctx context.Context, cond func(context.Context) error) error {
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	return localcluster.Await(ctx, func(ctx context.Context) error {
+		for _, a := range r.cluster.Agents() {
+			if err := a.Ended(); err != nil {
+				giveUp(err)
+				return err
+			}
 		}
-	}
-	return nil
+		return cond(ctx)
+	})
 }
 
-// awaitReady waits until each agent reports the cluster as healthy, and each node has a recovery
-// slot for each other.
+// awaitReady waits until each agent reports the cluster as healthy, each node has a recovery slot
+// for each other, and the agents have switched their event triggers on.
 func (r *run) awaitReady(ctx context.Context) (string, error) {
-	err := poll(ctx, func(ctx context.Context) error {
-		if err := r.agentsEnded(); err != nil {
-			return err
+	err := r.awaitAgents(ctx, func(ctx context.Context) error {
+		for _, s := range r.cluster.Mesh.Nodes() {
+			if active, err := localpg.Value[bool](ctx, s, "select healer_ddl.active()"); !active {
+				return errors.Join(fmt.Errorf("%s records no schema changes", s.Name()), err)
+			}
 		}
 		return r.cluster.Healthy(ctx)
 	})
@@ -125,16 +126,11 @@ func (r *run) awaitReady(ctx context.Context) (string, error) {
 }
 
 func (r *run) startWorkload(ctx context.Context) (string, error) {
-	nodes := make([]workload.Node, 0, r.opts.Nodes)
-	for _, s := range r.cluster.Mesh.Nodes() {
-		nodes = append(nodes, workload.Node{Name: s.Name(), On: s})
-	}
-	r.work = workload.New(workload.Options{Nodes: nodes, Seed: uint64(r.begin.UnixNano())})
-	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	r.work.Start(life)
-	r.showRates(life)
-	r.onEnd(func() { cancel(); r.work.Stop() })
-	err := poll(ctx, func(context.Context) error {
+	// The writers go on after this step.
+	r.work = workload.Start(context.WithoutCancel(ctx), r.cluster.Mesh.Nodes(), uint64(r.begin.UnixNano()))
+	r.onEnd(r.work.Stop)
+	r.showRates(ctx)
+	err := localcluster.Await(ctx, func(context.Context) error {
 		for _, s := range r.work.Stats() {
 			if s.Transactions < 100 {
 				return fmt.Errorf("the demo's workload on %s has run only %d transactions, and the demo needs 100 to continue", s.Node, s.Transactions)
@@ -143,26 +139,4 @@ func (r *run) startWorkload(ctx context.Context) (string, error) {
 		return nil
 	})
 	return "all nodes are written", err
-}
-
-// showRates updates the rates in the view until life ends.
-func (r *run) showRates(life context.Context) {
-	var showing sync.WaitGroup
-	r.onEnd(showing.Wait)
-	showing.Go(func() {
-		before, at := r.work.Stats(), time.Now()
-		for life.Err() == nil {
-			beat.Sleep(life, ratesEvery)
-			now, stats := time.Now(), r.work.Stats()
-			u := show.Rates{At: r.now()}
-			for i, s := range stats {
-				u.Nodes = append(u.Nodes, show.Rate{
-					Node: s.Node, Total: s.Transactions,
-					PerSecond: float64(s.Transactions-before[i].Transactions) / now.Sub(at).Seconds(),
-				})
-			}
-			before, at = stats, now
-			r.view.Show(u)
-		}
-	})
 }

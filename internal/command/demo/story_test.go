@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"path/filepath"
 	"testing"
 	"time"
@@ -16,9 +17,10 @@ import (
 	"healer/internal/lab/localpg/pgtest"
 )
 
-// TestDemo runs the whole demo with real agents and a small gap.
+// TestDemo runs the whole demo with real agents and a small gap, and then plays with the cluster that it keeps.
 func TestDemo(t *testing.T) {
 	pgtest.NeedsServers(t)
+	t.Parallel()
 	program := filepath.Join(t.TempDir(), "healer")
 	if err := pgtest.Build(program); err != nil {
 		t.Fatal(err)
@@ -26,11 +28,22 @@ func TestDemo(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	o := Defaults()
-	o.Rows, o.Major = 500, pgtest.Major(t)
+	o.Rows, o.Major, o.Keep = 500, pgtest.Major(t), true
 	o.onEvent = func(e events.Event) { eventstest.Check(t, e) }
-	report, s, err := runWith(t, ctx, program, o)
-	if err != nil {
+	var s streamsOf
+	var user player
+	played := make(chan error, 1)
+	go func() {
+		defer cancel()
+		played <- user.play(ctx, &s.err)
+	}()
+	report, err := s.run(ctx, t, program, o)
+	cancel()
+	if err := errors.Join(err, <-played); err != nil {
 		t.Fatalf("%v\n%s", err, &s.err)
+	}
+	if err := user.nodes[0].refuses(t.Context()); err != nil {
+		t.Errorf("the server that the user has started was left behind: %v", err)
 	}
 	var printed Report
 	if err := json.NewDecoder(bytes.NewReader(s.out.Bytes())).Decode(&printed); err != nil {
@@ -46,8 +59,8 @@ func TestDemo(t *testing.T) {
 	if r.FailedNode != "n1" || r.Source != "n2" || len(r.Laggards) != 1 || r.Laggards["n3"] == 0 || r.TransactionsRecovered < r.Laggards["n3"] {
 		t.Errorf("n2 heals n3: %+v", r)
 	}
-	// The laggard received changes to rows that it lacked, so rows must be repaired.
-	if r.RowsRepaired == 0 || r.RowsTouched < r.RowsRepaired {
+	// Changes to rows that the laggard lacks wait for the replay, so there may be nothing to repair.
+	if r.RowsTouched == 0 || r.RowsTouched < r.RowsRepaired {
 		t.Errorf("%d of %d touched rows were repaired", r.RowsRepaired, r.RowsTouched)
 	}
 	// These are times of arrival, whose order is not guaranteed.

@@ -2,7 +2,6 @@ package show
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"healer/internal/command/draw"
@@ -15,18 +14,16 @@ type board struct {
 	nodes []string
 
 	lives map[string]Life
-	heads map[string]topology.LSN
-	// applied and fenced are by node, then origin; cut is by from, then to.
-	applied map[string]map[string]topology.LSN
-	fenced  map[string][]string
-	cut     map[[2]string]bool
-	rates   []Rate
-	history map[string][]float64
-	steps   []Step
-	plans   draw.Plans
-	events  []Happened
-	note    string
-	result  *Result
+	// progress is by node; cut is by from, then to.
+	progress map[string]Progress
+	cut      map[[2]string]bool
+	rates    []Rate
+	history  map[string][]float64
+	steps    []Step
+	plans    draw.Plans
+	events   []Happened
+	note     string
+	result   *Result
 	// final is true for the last frame, which stays above the result.
 	final bool
 	kill  *Killed
@@ -39,16 +36,10 @@ const sparks = 24
 const keptEvents = 100
 
 func newBoard(title string, nodes []string) *board {
-	b := &board{
-		title: title, nodes: nodes, lives: map[string]Life{}, heads: map[string]topology.LSN{},
-		applied: map[string]map[string]topology.LSN{}, fenced: map[string][]string{},
+	return &board{
+		title: title, nodes: nodes, lives: map[string]Life{}, progress: map[string]Progress{},
 		cut: map[[2]string]bool{}, history: map[string][]float64{},
 	}
-	for _, n := range nodes {
-		b.lives[n] = Life{Node: n}
-		b.applied[n] = map[string]topology.LSN{}
-	}
-	return b
 }
 
 func (b *board) apply(u Update) {
@@ -64,7 +55,7 @@ func (b *board) apply(u Update) {
 	case Killed:
 		b.kill = &u
 	case Progress:
-		b.progress(u)
+		b.progress[u.Node] = u
 	case Rates:
 		b.rates = u.Nodes
 		for _, r := range u.Nodes {
@@ -88,14 +79,6 @@ func (b *board) step(s Step) {
 	b.steps = append(b.steps, s)
 }
 
-func (b *board) progress(p Progress) {
-	maps.Copy(b.heads, p.Heads)
-	for n, by := range p.Applied {
-		b.applied[n] = by
-		b.fenced[n] = p.Fenced[n]
-	}
-}
-
 // cell is a node's progress for an origin.
 type cell struct {
 	lsn topology.LSN
@@ -110,14 +93,14 @@ type cell struct {
 }
 
 func (b *board) cell(node, origin string) cell {
+	p := b.progress[node]
 	if node == origin {
-		at, ok := b.heads[node]
-		return cell{lsn: at, known: ok, own: true}
+		return cell{lsn: p.Head, known: p.Head > 0, own: true}
 	}
-	at, ok := b.applied[node][origin]
+	at := p.Applied[origin]
 	c := cell{
-		lsn: at, known: ok && at > 0,
-		cut: b.cut[[2]string{origin, node}], fenced: slices.Contains(b.fenced[node], origin),
+		lsn: at, known: at > 0,
+		cut: b.cut[[2]string{origin, node}], fenced: slices.Contains(p.Fenced, origin),
 		gone: !b.lives[node].Server,
 	}
 	if c.gone {
@@ -127,7 +110,7 @@ func (b *board) cell(node, origin string) cell {
 		if n == node || n == origin {
 			continue
 		}
-		if other := b.applied[n][origin]; other > at {
+		if other := b.progress[n].Applied[origin]; other > at {
 			c.missing = max(c.missing, uint64(other-at))
 		}
 	}

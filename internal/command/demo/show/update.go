@@ -44,16 +44,13 @@ type Life struct {
 	Verdict string
 }
 
-// Progress is the progress of every node for every other.
+// Progress is a node's own newest position, and what it has applied of each origin.
 type Progress struct {
-	At Stamp
-	// Heads has each node's own newest position; a node that cannot be read is absent and keeps its
-	// last one.
-	Heads map[string]topology.LSN
-	// Applied has, by node, its progress for each origin.
-	Applied map[string]map[string]topology.LSN
-	// Fenced has, by node, the origins that it is fenced off from.
-	Fenced map[string][]string
+	Node    string
+	Head    topology.LSN
+	Applied map[string]topology.LSN
+	// Fenced are the origins that it is fenced off from.
+	Fenced []string
 }
 
 // Rates is what the workload writes.

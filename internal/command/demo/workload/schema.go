@@ -34,11 +34,6 @@ type clerk struct {
 	orders    []int64
 }
 
-// newClerk uses the n-th range of keys.
-func newClerk(node string, n int, seed uint64) *clerk {
-	return &clerk{node: node, rng: rand.New(rand.NewPCG(seed, uint64(n))), next: int64(n)*rangeSize + 1}
-}
-
 func (c *clerk) id() int64 { c.next++; return c.next }
 
 // transaction is SQL and what to remember after the commit.
@@ -48,7 +43,7 @@ type transaction struct {
 }
 
 // any makes an ordinary transaction.
-func (c *clerk) any() transaction {
+func (c *clerk) any() *transaction {
 	switch r := c.rng.IntN(100); {
 	case len(c.customers) < 5 || r < 5:
 		return c.register()
@@ -63,16 +58,16 @@ func (c *clerk) any() transaction {
 	}
 }
 
-func (c *clerk) register() transaction {
+func (c *clerk) register() *transaction {
 	id := c.id()
-	return transaction{
+	return &transaction{
 		sql:       fmt.Sprintf(`insert into customers (id, name, balance) values (%d, 'customer %d of %s', %d)`, id, id, c.node, c.rng.IntN(1000)),
 		committed: func() { c.customers = append(c.customers, id) },
 	}
 }
 
 // place writes an order with its lines: lines + 2 rows.
-func (c *clerk) place(lines int) transaction {
+func (c *clerk) place(lines int) *transaction {
 	id, customer := c.id(), c.someCustomer()
 	var b strings.Builder
 	fmt.Fprintf(&b, `insert into orders (id, customer, status, total, changed_by) values (%d, %d, 'new', %d.%02d, '%s');`,
@@ -85,28 +80,29 @@ func (c *clerk) place(lines int) transaction {
 		fmt.Fprintf(&b, `(%d, %d, 'sku-%04d', %d, %d.%02d)`, id, i+1, c.rng.IntN(10000), 1+c.rng.IntN(9), c.rng.IntN(99), c.rng.IntN(100))
 	}
 	fmt.Fprintf(&b, `; update customers set orders = orders + 1, balance = balance - 1, updated_at = clock_timestamp() where id = %d`, customer)
-	return transaction{sql: b.String(), committed: func() { c.orders = append(c.orders, id) }}
+	return &transaction{sql: b.String(), committed: func() { c.orders = append(c.orders, id) }}
 }
 
 func (c *clerk) someCustomer() int64 { return c.customers[c.rng.IntN(len(c.customers))] }
 
-func (c *clerk) pay() transaction {
-	return transaction{sql: fmt.Sprintf(`update customers set balance = balance + %d, updated_at = clock_timestamp() where id = %d`,
+func (c *clerk) pay() *transaction {
+	return &transaction{sql: fmt.Sprintf(
+		`update customers set balance = balance + %d, updated_at = clock_timestamp() where id = %d`,
 		c.rng.IntN(100), c.someCustomer())}
 }
 
-func (c *clerk) ship() transaction {
-	return transaction{sql: shipSQL(c.orders[c.rng.IntN(len(c.orders))], c.node)}
+func (c *clerk) ship() *transaction {
+	return &transaction{sql: shipSQL(c.orders[c.rng.IntN(len(c.orders))], c.node)}
 }
 
 func shipSQL(id int64, by string) string {
 	return fmt.Sprintf(`update orders set status = 'shipped', note = coalesce(note, '') || 's', changed_by = '%s', updated_at = clock_timestamp() where id = %d`, by, id)
 }
 
-func (c *clerk) cancel() transaction {
+func (c *clerk) cancel() *transaction {
 	i := c.rng.IntN(len(c.orders))
 	id := c.orders[i]
-	return transaction{sql: cancelSQL(id), committed: func() {
+	return &transaction{sql: cancelSQL(id), committed: func() {
 		c.orders[i] = c.orders[len(c.orders)-1]
 		c.orders = c.orders[:len(c.orders)-1]
 	}}

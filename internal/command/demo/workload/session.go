@@ -4,15 +4,19 @@ import (
 	"context"
 	"time"
 
+	"healer/internal/concurrent/beat"
 	"healer/internal/lab/localpg"
 )
 
 // opLimit is the time limit of a transaction, so that a writer notices a dead server.
 const opLimit = 5 * time.Second
 
-// session runs transactions on a node until use returns, which must be after the first error. exec
-// returns the number of rows that a transaction changed.
-func session(ctx context.Context, on localpg.Connector, use func(exec execFunc) error) error {
+// retryPause is how long a writer waits before it connects again.
+const retryPause = 20 * time.Millisecond
+
+// session runs the transactions of next on a node, until the first error or until next has no more.
+// It tells committed how many rows each has changed.
+func session(ctx context.Context, on *localpg.Server, next func() *transaction, committed func(rows int64)) error {
 	dial, cancel := context.WithTimeout(ctx, opLimit)
 	defer cancel()
 	conn, err := on.Connect(dial)
@@ -24,19 +28,34 @@ func session(ctx context.Context, on localpg.Connector, use func(exec execFunc) 
 		defer cancel()
 		_ = conn.Close(end)
 	}()
-	return use(func(ctx context.Context, sql string) (int64, error) {
-		ctx, cancel := context.WithTimeout(ctx, opLimit)
-		defer cancel()
-		results, err := conn.PgConn().Exec(ctx, sql).ReadAll()
+	for t := next(); t != nil; t = next() {
+		limited, cancel := context.WithTimeout(ctx, opLimit)
+		results, err := conn.PgConn().Exec(limited, t.sql).ReadAll()
+		cancel()
+		if err != nil {
+			return err
+		}
+		if t.committed != nil {
+			t.committed()
+		}
 		var rows int64
 		for _, r := range results {
 			rows += r.CommandTag.RowsAffected()
 		}
-		return rows, err
-	})
+		committed(rows)
+	}
+	return nil
 }
 
-type execFunc func(ctx context.Context, sql string) (rows int64, err error)
-
-// retryPause is how long a writer waits before it connects again.
-const retryPause = 20 * time.Millisecond
+// steadily runs a session at the writers' pace, and another one after each error, until Stop.
+func (w *Workload) steadily(on *localpg.Server, next func() *transaction, committed func(rows int64)) {
+	paced := func() *transaction {
+		beat.Sleep(w.ctx, pace)
+		return next()
+	}
+	w.done.Go(func() {
+		for w.ctx.Err() == nil && session(w.ctx, on, paced, committed) != nil {
+			beat.Sleep(w.ctx, retryPause)
+		}
+	})
+}

@@ -15,28 +15,16 @@ type SignUps struct {
 }
 
 // SignUp starts such a client on a node. It ends at its first error, or with Stop.
-func (w *Workload) SignUp(node string) (*SignUps, error) {
-	n, err := w.node(node)
-	if err != nil {
-		return nil, err
-	}
-	s, c := &SignUps{}, newClerk(node, firstBurstRange+w.bursts, w.opts.Seed)
-	w.bursts++
+func (w *Workload) SignUp(on *localpg.Server) *SignUps {
+	s, c := &SignUps{}, w.newClerk(on)
 	w.done.Go(func() {
-		_ = session(w.ctx, n.On, func(exec execFunc) error { // the node is about to be killed
-			for {
-				t := c.register()
-				if _, err := exec(w.ctx, t.sql); err != nil {
-					return err
-				}
-				s.mu.Lock()
-				t.committed()
-				s.ids = c.customers
-				s.mu.Unlock()
-			}
+		_ = session(w.ctx, on, c.register, func(int64) { // the node is about to be killed
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.ids = c.customers
 		})
 	})
-	return s, nil
+	return s
 }
 
 // Acknowledged returns the customers whose commits were acknowledged so far.

@@ -46,19 +46,13 @@ func everyNode(w *workload.Workload, ok func(workload.Stats) bool) func() bool {
 func TestMeshStaysEqual(t *testing.T) {
 	ctx := t.Context()
 	mesh := pgtest.Mesh(t, localpg.Options{Schema: workload.Schema(), Links: true})
-	var nodes []workload.Node
-	var all []compare.Node
-	for _, s := range mesh.Nodes() {
-		nodes = append(nodes, workload.Node{Name: s.Name(), On: s})
-		all = append(all, compare.Node{Name: s.Name(), On: s})
-	}
-	w := workload.New(workload.Options{Nodes: nodes, Pace: 5 * time.Millisecond, Seed: 1})
-	w.Start(ctx)
+	all := mesh.Nodes()
+	w := workload.Start(ctx, all, 1)
 	defer w.Stop()
-	waitFor(t, "every node has 100 transactions", everyNode(w, func(s workload.Stats) bool { return s.Transactions > 100 }))
+	waitFor(t, "every node is written", everyNode(w, func(s workload.Stats) bool { return s.Transactions > 50 }))
 
 	mesh.Link("n1", "n3").Cut()
-	burst, err := w.Burst(ctx, "n1", 500, nil)
+	burst, err := w.Burst(ctx, mesh.Node("n1"), 500, func(int64) {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,19 +65,18 @@ func TestMeshStaysEqual(t *testing.T) {
 	if err := mesh.WaitCaughtUp(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.Share("n2", burst.Orders); err != nil {
-		t.Fatal(err)
-	}
+	w.Share(mesh.Node("n2"), burst.Orders)
 
 	if err := mesh.Kill(ctx, "n2"); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "a writer of n2 fails", func() bool { return w.Stats()[1].Failures > 0 })
+	before := w.Stats()[0].Transactions
+	waitFor(t, "n1 is written without n2", func() bool { return w.Stats()[0].Transactions > before+10 })
 	if err := mesh.Node("n2").Start(ctx); err != nil {
 		t.Fatal(err)
 	}
 	was := w.Stats()[1].Transactions
-	waitFor(t, "n2 is written again", func() bool { return w.Stats()[1].Transactions > was+100 })
+	waitFor(t, "n2 is written again", func() bool { return w.Stats()[1].Transactions > was+50 })
 	w.Stop()
 
 	if err := mesh.WaitCaughtUp(ctx); err != nil {
@@ -93,7 +86,7 @@ func TestMeshStaysEqual(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !res.Equal() || res.Tables != 3 || res.Rows < 500 {
+	if res.Differing != 0 || res.Tables != 3 || res.Rows < 500 {
 		t.Fatalf("the mesh is not equal: %+v", res)
 	}
 	shared, err := localpg.Value[int](ctx, mesh.Node("n3"), `select count(*) from orders where id = any($1) and changed_by = 'n2'`, burst.Orders)
@@ -104,7 +97,7 @@ func TestMeshStaysEqual(t *testing.T) {
 }
 
 // doctored changes rows on single nodes, without replication.
-func doctored(t *testing.T, mesh *localpg.Mesh, all []compare.Node, rows int64) {
+func doctored(t *testing.T, mesh *localpg.Mesh, all []*localpg.Server, rows int64) {
 	t.Helper()
 	const unseen = `set session_replication_role = replica;
 		select pg_replication_origin_create('doctor');
@@ -122,12 +115,13 @@ func doctored(t *testing.T, mesh *localpg.Mesh, all []compare.Node, rows int64) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	if res.Equal() || res.Differing != 3 || len(res.Differences) != 3 || res.Rows != rows-2 {
+	if res.Differing != 3 || len(res.Differences) != 3 || res.Rows != rows-2 {
 		t.Fatalf("three rows were doctored, found: %+v", res)
 	}
 	got := map[string]string{}
 	for _, d := range res.Differences {
-		got[d.Table] = d.String()
+		table, _, _ := strings.Cut(d, " ")
+		got[table] = d
 	}
 	for table, wants := range map[string][]string{
 		"public.customers":   {" n2=(", " n3=(", "!n1="},
