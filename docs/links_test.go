@@ -15,7 +15,7 @@ func TestLinks(t *testing.T) {
 		t.Fatalf("%d documents, %v", len(files), err)
 	}
 	links := 0
-	for _, file := range append(files, "../README.md", "../bench/chaos.md", "../bench/detection.md", "../chaos/scenarios/README.md", "../events/schema/README.md") {
+	for _, file := range append(files, "../README.md", "../bench/chaos.md", "../bench/detection.md", "../chaos/README.md", "../chaos/scenarios/README.md", "../events/schema/README.md") {
 		raw, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -71,7 +71,7 @@ func (r *run) telling(cond func(context.Context) error) func(context.Context) er
 		err := cond(ctx)
 		if err != nil && time.Since(told) > every {
 			told = time.Now()
-			r.log("waiting: %v", err)
+			r.log("waiting: %.200v", err) // the whole of it comes if the wait fails
 		}
 		return err
 	}
