@@ -40,7 +40,7 @@ func (r *run) steps() []step {
 		{"detect", "wait for node.failed", time.Minute, r.awaitFailed},
 		{"heal", "wait for recovery.verified", 5 * time.Minute, r.awaitVerified},
 		{"return", fmt.Sprintf("restore the link, start %s and its agent again", kill), time.Minute, r.restart},
-		{"rejoin", "wait for node.rejoined", 3 * time.Minute, r.awaitRejoined},
+		{"rejoin", "wait for node.rejoined", time.Duration(o.Nodes) * time.Minute, r.awaitRejoined},
 		{"settle", "stop writing, wait until every node has everything", 2 * time.Minute, r.settle},
 		{"compare", "compare every row of every table on every node", 5 * time.Minute, r.compare},
 	}
