@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"sync"
 	"time"
 
+	"healer/chaos/internal/session"
 	"healer/chaos/scenario"
 	"healer/chaos/workload"
 	"healer/internal/concurrent/beat"
@@ -38,8 +38,7 @@ type Options struct {
 type App struct {
 	o     Options
 	seats []*seat
-	stop  context.CancelFunc
-	done  sync.WaitGroup
+	stop  func()
 }
 
 // New returns an application that has not run anything yet.
@@ -88,11 +87,11 @@ func (a *App) Check(ctx context.Context, n Node) error {
 
 // Start starts the clients, and waits until they have written. No fault is in force yet, so none may fail.
 func (a *App) Start(ctx context.Context, limit time.Duration) error {
-	life, stop := context.WithCancel(context.WithoutCancel(ctx))
-	a.stop = stop
+	var keepers []func(context.Context)
 	for _, s := range a.seats {
-		a.done.Go(func() { s.keep(life) })
+		keepers = append(keepers, s.keep)
 	}
+	a.stop = session.Start(context.WithoutCancel(ctx), keepers)
 	if err := a.awaitWrites(ctx, limit, true); err != nil {
 		return fmt.Errorf("%w, because before any fault %w", ErrCommand, err)
 	}
@@ -136,10 +135,7 @@ func (a *App) awaitWrites(ctx context.Context, limit time.Duration, flawless boo
 }
 
 // Stop ends the clients and all that they have started. It may be called again.
-func (a *App) Stop() {
-	a.stop()
-	a.done.Wait()
-}
+func (a *App) Stop() { a.stop() }
 
 // Pauses returns the longest time without a write in milliseconds, by node or for "primary". Call it after Stop.
 func (a *App) Pauses() map[string]int64 {

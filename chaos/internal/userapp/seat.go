@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"healer/chaos/internal/session"
 	"healer/chaos/workload"
 	"healer/internal/concurrent/beat"
 )
@@ -86,10 +87,10 @@ func (s *seat) stay(ctx context.Context, at int) (next int) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	client.Go(func() { s.runClients(ctx, s.nodes[at]) })
-	p := probe{node: s.nodes[at], changes: -1}
-	defer p.close(ctx)
+	p := probe{Kept: session.Kept{On: s.nodes[at]}, changes: -1}
+	defer p.Close()
 	for ; ctx.Err() == nil; beat.Sleep(ctx, probeEvery) {
-		if s.app.o.Serves(ctx, p.node.Name) {
+		if s.app.o.Serves(ctx, s.nodes[at].Name) {
 			s.probe(ctx, &p)
 			continue
 		}
@@ -123,9 +124,10 @@ func (s *seat) runClients(ctx context.Context, n Node) {
 }
 
 func (s *seat) probe(ctx context.Context, p *probe) {
+	ctx, cancel := context.WithTimeout(ctx, probeLimit)
+	defer cancel()
 	before := p.changes
-	if err := p.write(ctx); err != nil {
-		p.close(ctx)
+	if p.Do(ctx, p.write) != nil {
 		return
 	}
 	s.note(func(st *seatState) {
@@ -139,26 +141,15 @@ func (s *seat) probe(ctx context.Context, p *probe) {
 
 // probe is a session on a node, with the last result of probeSQL; -1 before the first.
 type probe struct {
-	node    Node
-	conn    *pgx.Conn
+	session.Kept
 	changes int64
 }
 
-func (p *probe) write(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, probeLimit)
-	defer cancel()
-	if p.conn == nil {
-		p.conn, err = pgx.Connect(ctx, p.node.URL.String()+"?sslmode=disable")
-	}
-	if err != nil {
-		return err
-	}
-	return p.conn.QueryRow(ctx, probeSQL).Scan(&p.changes)
+func (p *probe) write(ctx context.Context, conn *pgx.Conn) error {
+	return conn.QueryRow(ctx, probeSQL).Scan(&p.changes)
 }
 
-func (p *probe) close(ctx context.Context) {
-	if p.conn != nil {
-		_ = p.conn.Close(ctx) // it may be broken
-		p.conn = nil
-	}
+// Connect implements session.Connector.
+func (n Node) Connect(ctx context.Context) (*pgx.Conn, error) {
+	return pgx.Connect(ctx, n.URL.String()+"?sslmode=disable")
 }
