@@ -31,8 +31,10 @@ type Page struct {
 // Write writes the page, as HTML without external files.
 func (p Page) Write(w io.Writer) error {
 	verdict := h.P(h.Class("good"), g.Text("No promise was broken."))
-	if len(p.Violations) > 0 {
-		verdict = h.P(h.Class("bad"), g.Textf("%d promises were broken.", len(p.Violations)))
+	if n := len(p.Violations); n == 1 {
+		verdict = h.P(h.Class("bad"), g.Text("One promise was broken."))
+	} else if n > 1 {
+		verdict = h.P(h.Class("bad"), g.Textf("%d promises were broken.", n))
 	}
 	return htmldoc.Write(w, p.Title,
 		h.H1(g.Text(p.Title)), verdict,
@@ -53,7 +55,11 @@ func (p Page) Write(w io.Writer) error {
 
 func (p Page) violations() g.Node {
 	return htmldoc.Table(htmldoc.Headings("Checker", "What"), g.Map(p.Violations, func(v check.Violation) g.Node {
-		return h.Tr(htmldoc.Toned("bad", v.Checker), htmldoc.Cell(v.Detail))
+		what := htmldoc.Cell(v.Detail)
+		if first, output, has := strings.Cut(v.Detail, "\n"); has {
+			what = h.Td(g.Text(first), h.Pre(g.Text(output)))
+		}
+		return h.Tr(htmldoc.Toned("bad", v.Checker), what)
 	}))
 }
 

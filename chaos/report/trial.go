@@ -44,7 +44,7 @@ func (t Trial) Verdict() [][2]string {
 		[2]string{"longest time without writes", byName(t.PausesMS, func(ms int64) string { return fmt.Sprint(ms, " ms") })},
 		[2]string{"clients that failed and were started again", fmt.Sprint(t.ClientFailures)})
 	for _, x := range t.Tables {
-		lines = append(lines, [2]string{x.Name, fmt.Sprintf("%d rows in conflict, %d duplicates, %d transactions left out",
+		lines = append(lines, [2]string{x.Name, fmt.Sprintf("rows in conflict %d, duplicates %d, transactions left out %d",
 			x.Conflicts, x.Duplicates, x.LeftOut)})
 	}
 	for _, what := range t.NotChecked {
