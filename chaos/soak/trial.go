@@ -75,7 +75,7 @@ func (t *trial) outlast(ctx context.Context) {
 		t.silent = errors.Join(t.silent, t.whyNoWrites(ctx))
 		return
 	}
-	beat.Sleep(ctx, time.Second) // the client of a node that has just returned is still starting
+	beat.Sleep(ctx, 3*time.Second) // the client of a node that has just returned is still starting
 }
 
 func (t *trial) stop(context.Context) { t.app.Stop() }
@@ -186,6 +186,12 @@ func advice(s *scenario.Scenario, found report.Trial) (all []string) {
 	failed := slices.Contains(slices.Collect(maps.Values(found.CheckHeld)), false)
 	if failed && several && all == nil {
 		all = append(all, "row locks and advisory locks hold on one node only: compare with --writers primary")
+	}
+	for _, name := range slices.Sorted(maps.Keys(found.PausesMS)) {
+		if found.PausesMS[name] > 2*longOutage.Milliseconds() {
+			all = append(all, name+" took no writes for much longer than the faults lasted: "+
+				"the report's timeline shows why, and its clients need another node meanwhile")
+		}
 	}
 	return all
 }

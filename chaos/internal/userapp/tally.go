@@ -36,13 +36,17 @@ func (t *Tally) Add(s gate.Saved) {
 	case conflict.ByPolicy, conflict.ByColumn, conflict.ByDeletion, conflict.MoreComplete:
 		count, id = &table.Conflicts, "conflict "+id
 	case conflict.UniqueValue, conflict.OneThing, conflict.Withdrawn:
+		if s.Reason == string(conflict.OneThing) && s.Fate != gate.Deleted { // a child that has only moved
+			return
+		}
 		count, id = &table.Duplicates, "duplicate "+id
 	case conflict.LeftOut:
 		count, id = &table.LeftOut, s.At.String() // the changes of a transaction have one commit timestamp
 	default:
 		return
 	}
-	if id = name + " " + id; !t.seen[id] {
+	id = name + " " + id
+	if !t.seen[id] {
 		t.seen[id] = true
 		t.tables[name] = table
 		*count++

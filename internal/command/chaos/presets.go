@@ -46,6 +46,9 @@ func checkPresets(flags *pflag.FlagSet) error {
 	all := presets()
 	chosen := all[slices.IndexFunc(all, func(p preset) bool { return given(p.flag) })]
 	var errs []error
+	if client := flags.Lookup("client"); client.Changed && strings.TrimSpace(client.Value.String()) == "" {
+		errs = append(errs, errors.New("--client is empty: give the command that writes")) // as from an unset variable
+	}
 	flags.Visit(func(f *pflag.Flag) {
 		var with []string
 		for _, p := range all {

@@ -139,8 +139,9 @@ func (r *rivals) meet(o *op, row conflict.Version, meeting conflict.Meeting) (fi
 		return false
 	}
 	added := was.added && was.stamp == row.Stamp
-	r.rows[key] = rival{stamp: row.Stamp, dating: row.Dating, added: added || o.st.sums, undeleted: o.Kind == wal.MsgDelete}
-	if !o.st.sums {
+	adds := o.st.sums && (o.Kind != wal.MsgInsert || !was.undeleted)
+	r.rows[key] = rival{stamp: row.Stamp, dating: row.Dating, added: added || adds, undeleted: o.Kind == wal.MsgDelete}
+	if !adds {
 		o.leftOut = true // its statement may take the row for the origin's
 		return false
 	}
