@@ -31,15 +31,15 @@ func (t *Tally) Add(s gate.Saved) {
 		table = &report.Table{Name: name}
 	}
 	var count *int
-	id := fmt.Sprintf("%q", s.Key)
+	id, step := fmt.Sprintf("%q", s.Key), 1
 	switch conflict.Reason(s.Reason) {
 	case conflict.ByPolicy, conflict.ByColumn, conflict.ByDeletion, conflict.MoreComplete:
 		count, id = &table.Conflicts, "conflict "+id
 	case conflict.UniqueValue, conflict.OneThing, conflict.Withdrawn:
-		if s.Reason == string(conflict.OneThing) && s.Fate != gate.Deleted { // a child that has only moved
-			return
-		}
 		count, id = &table.Duplicates, "duplicate "+id
+		if s.Fate == gate.Added { // a child that moves to the surviving row is saved as deleted and added
+			step, id = -1, "moved "+id
+		}
 	case conflict.LeftOut:
 		count, id = &table.LeftOut, s.At.String() // the changes of a transaction have one commit timestamp
 	default:
@@ -49,14 +49,18 @@ func (t *Tally) Add(s gate.Saved) {
 	if !t.seen[id] {
 		t.seen[id] = true
 		t.tables[name] = table
-		*count++
+		*count += step
 	}
 }
 
 // Tables returns those with a count, by name.
 func (t *Tally) Tables() (all []report.Table) {
 	for _, name := range slices.Sorted(maps.Keys(t.tables)) {
-		all = append(all, *t.tables[name])
+		table := *t.tables[name]
+		table.Duplicates = max(table.Duplicates, 0)
+		if table != (report.Table{Name: name}) {
+			all = append(all, table)
+		}
 	}
 	return all
 }

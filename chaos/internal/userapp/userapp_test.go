@@ -87,6 +87,8 @@ func TestTallyCountsWhatSeveralNodesHaveSavedOnce(t *testing.T) {
 	add("public", "a", "2", "left_out", 5)
 	add("public", "a", "2", "left_out", 6)
 	add("public", "children", "1", "merged", 1)
+	children := topology.TableName{Schema: "public", Name: "children"}
+	tally.Add(gate.Saved{Table: children, Key: keyset.Key{"2"}, Reason: "merged", Fate: gate.Added})
 	add("public", "late", "1", "not_received", 1)
 	add(workload.Namespace, "probe", "1", "left_out", 1)
 	want := []report.Table{{Name: "public.a", LeftOut: 2}, {Name: "public.jobs", Conflicts: 2, Duplicates: 1}}
