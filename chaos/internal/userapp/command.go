@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"healer/internal/concurrent/beat"
 	"healer/internal/lab/child"
 )
 
@@ -71,7 +72,7 @@ func (n Node) run(ctx context.Context, command, log string) error {
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
-	endGroup(p)
+	endGroup(ctx, p)
 	if err != nil {
 		return fmt.Errorf("%w%s", err, lastLines(out, earlier))
 	}
@@ -79,14 +80,14 @@ func (n Node) run(ctx context.Context, command, log string) error {
 }
 
 // endGroup also works when the leader has ended: the kernel gives a group's ID to nobody while it has members.
-func endGroup(p *child.Process) {
-	limit := time.Now().Add(graceTime)
+func endGroup(ctx context.Context, p *child.Process) {
+	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), graceTime)
+	defer cancel()
 	for err := syscall.Kill(-p.PID, syscall.SIGTERM); err == nil; err = syscall.Kill(-p.PID, 0) {
-		if time.Now().After(limit) {
+		if !beat.Sleep(grace, 10*time.Millisecond) {
 			_ = syscall.Kill(-p.PID, syscall.SIGKILL) // it may just have ended
 			break
 		}
-		time.Sleep(10 * time.Millisecond)
 	}
 	<-p.Done
 }

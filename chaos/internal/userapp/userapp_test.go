@@ -1,6 +1,7 @@
 package userapp
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/url"
@@ -15,6 +16,7 @@ import (
 	"healer/chaos/scenario"
 	"healer/chaos/workload"
 	"healer/internal/data/repair/gate"
+	"healer/internal/lab/localcluster"
 	"healer/internal/sql/keyset"
 	"healer/topology"
 )
@@ -57,10 +59,14 @@ func TestNoProcessIsLeftBehind(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for limit := time.Now().Add(time.Minute); running(strings.TrimSpace(string(pid))); time.Sleep(time.Millisecond) {
-				if time.Now().After(limit) {
-					t.Fatalf("process %s still runs", pid)
+			err = localcluster.AwaitWithin(t.Context(), time.Minute, func(context.Context) error {
+				if running(strings.TrimSpace(string(pid))) {
+					return fmt.Errorf("process %s still runs", pid)
 				}
+				return nil
+			})
+			if err != nil {
+				t.Error(err)
 			}
 		})
 	}

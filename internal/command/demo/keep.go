@@ -3,6 +3,7 @@ package demo
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -28,7 +29,7 @@ func (r *run) keep(ctx context.Context, out io.Writer) error {
 	r.howToPlay(out, path)
 	for requests := bufio.NewReader(pipe); ; {
 		request, err := requests.ReadString('\n')
-		if ctx.Err() != nil {
+		if errors.Is(err, os.ErrClosed) { // at the end of ctx
 			return nil
 		}
 		if err != nil {
