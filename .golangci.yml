@@ -126,7 +126,7 @@ linters:
       no-mixed-args: true
       key-naming-case: snake
     depguard:
-      # docs/architecture.md has the layers. Within a layer, TestFoldersFormNoCircle in docs keeps the direction.
+      # docs/internals/architecture.md has the layers. Within a layer, TestFoldersFormNoCircle in internal/lab/doctest keeps the direction.
       # Packages named *test are test code, which may import from any layer.
       rules:
         # The layers, from low to high. In a lax list, an entry of allow is an exception from a shorter one of deny.

@@ -142,12 +142,12 @@ test-all: ## Run the exhaustive variants too, and all with the race detector
 	$(MAKE) test RACE=1 ARGS='-run=. $(ARGS)'
 
 # The page is the only list of the guarantees' tests.
-GUARANTEE_PAGE    := docs/guarantee-tests.md
+GUARANTEE_PAGE    := docs/internals/guarantee-tests.md
 GUARANTEE_TESTS   = $(sort $(shell grep -owE 'Test[A-Z]\w*' $(GUARANTEE_PAGE)))
 GUARANTEE_PATTERN = ^($(shell echo $(GUARANTEE_TESTS) | tr ' ' '|'))\b
 
 .PHONY: test-guarantees
-test-guarantees: ## Run each test that docs/guarantee-tests.md names, once; none may skip: RACE=1 as in CI
+test-guarantees: ## Run each test that docs/internals/guarantee-tests.md names, once; none may skip: RACE=1 as in CI
 	@fail() { echo "make test-guarantees: $(GUARANTEE_PAGE) names $$1" >&2; exit 1; }
 	files=()
 	for name in $(GUARANTEE_TESTS); do
@@ -213,7 +213,7 @@ test-majors: postgres ## Run what depends on the version on PostgreSQL 16 and 17
 # The tests make the servers and the mesh themselves, in directories of their own.
 SPOCK_TESTS    := ^(TestEngine|TestSpock.*|Test.*OfSpock)$$
 SPOCK_PACKAGES := ./postgres/spock ./internal/health/flow ./internal/command/discover ./internal/command/doctor ./internal/command/nodes ./internal/command/recovery ./internal/command/verify ./chaos/internal/chaoslab ./internal/clustertest
-# What docs/recovery-slots.md names, and continuous comparison, once more on Spock.
+# What docs/internals/recovery-slots.md names, and continuous comparison, once more on Spock.
 EITHER_TESTS    := ^(TestKilledNodeHealsItself|TestVanishedHostIsHealed|TestAdvisedPlanIsApproved|TestRecoveryByHandBesideAgents|TestKeeperHoldsTheGap|TestRestartInTheMiddleOfTheRecovery|TestOperatorsPauseCancelAndAcknowledge|TestCancelledRecoveryOfALivingNode|TestHealingWithoutNATS|TestTwoNodesLostAtOnce|TestFalseVerdictHarmsNothing|TestByHand|TestRunByHand|TestRowsResumed|TestDriftingRowsAreFound|TestDriftingRowsAreRepaired|TestWholeTablesAreCompared)$$
 EITHER_PACKAGES := ./internal/command/recovery ./internal/clustertest
 

@@ -188,9 +188,9 @@ func TestDashboard(t *testing.T) {
 	}
 }
 
-// TestMetricsAreDocumented: docs/metrics.md has every metric, and no others.
+// TestMetricsAreDocumented: docs/reference/metrics.md has every metric, and no others.
 func TestMetricsAreDocumented(t *testing.T) {
-	raw, err := os.ReadFile("../docs/metrics.md")
+	raw, err := os.ReadFile("../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -199,12 +199,12 @@ func TestMetricsAreDocumented(t *testing.T) {
 	for _, m := range regexp.MustCompile("(?m)^\\| `(healer_[a-z_]+)(?:\\{([a-z_,]*)\\})?` \\|").FindAllStringSubmatch(string(raw), -1) {
 		documented[m[1]] = true
 		if labels, ok := known[m[1]]; !ok || strings.Join(labels, ",") != m[2] {
-			t.Errorf("docs/metrics.md has %s: the agents have labels %v", m[0], labels)
+			t.Errorf("docs/reference/metrics.md has %s: the agents have labels %v", m[0], labels)
 		}
 	}
 	for name := range known {
 		if !documented[name] && !regexp.MustCompile(`_(bucket|sum|count)$`).MatchString(name) {
-			t.Errorf("docs/metrics.md lacks %s%v", name, known[name])
+			t.Errorf("docs/reference/metrics.md lacks %s%v", name, known[name])
 		}
 	}
 }

@@ -158,7 +158,7 @@ func change[In, Out any](a authorizer, do func(*http.Request, In) (Out, error)) 
 				problem(w, http.StatusRequestEntityTooLarge, "body_too_large", err.Error(), fmt.Sprintf("send at most %d bytes", maxRequest))
 				return
 			}
-			problem(w, http.StatusBadRequest, "bad_request", err.Error(), "send one JSON object, as described in docs/operations.md")
+			problem(w, http.StatusBadRequest, "bad_request", err.Error(), "send one JSON object, as described in docs/operating/operations.md")
 			return
 		}
 		out, err := do(r, in)

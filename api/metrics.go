@@ -39,7 +39,7 @@ func gauges() []struct {
 		{"node_life", "1 for the life the node is judged to have, 0 for the others.", []string{"node", "life"}},
 		{"node_reachable", "1 when this agent's last reading of the node succeeded.", []string{"node"}},
 		{"node_ready", "1 when nothing keeps the node out of recoveries.", []string{"node"}},
-		{"node_condition", "1 for each condition that the detector found at the node: docs/detection.md.", []string{"node", "condition"}},
+		{"node_condition", "1 for each condition that the detector found at the node: docs/reference/detection.md.", []string{"node", "condition"}},
 		{"agent_alive", "1 when gossip has the node's agent, or the witness, as a live member.", []string{"node"}},
 		{"fenced", "1 when the node's subscription to the provider is fenced.", []string{"node", "provider"}},
 		{"link_state", "1 for the state of the link from the provider to the node, 0 for the others: flowing, lagging, stalled, failing or relayed.", []string{"node", "provider", "state"}},

@@ -170,7 +170,7 @@ type RoundTrip struct {
 	SilentAfter Duration `json:"silent_after"`
 }
 
-// Condition is a row of the detector's table: docs/detection.md.
+// Condition is a row of the detector's table: docs/reference/detection.md.
 type Condition struct {
 	Code     string          `json:"code"`
 	Severity events.Severity `json:"severity"`

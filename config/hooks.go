@@ -77,7 +77,7 @@ func kinds(dst *string) func(value) {
 			return
 		}
 		if err := (events.Filter{Kinds: s}).Check(); err != nil {
-			v.bad(err.Error(), "write a kind or a pattern, such as \"recovery.*\", \"node.failed\" or \">\" for all; docs/events.md has the kinds")
+			v.bad(err.Error(), "write a kind or a pattern, such as \"recovery.*\", \"node.failed\" or \">\" for all; docs/reference/events.md has the kinds")
 		}
 	}
 }

@@ -81,7 +81,7 @@ func (r *reader) parse(src []byte) (ast.Node, bool) {
 	case 0:
 		r.add(Problem{
 			Message: "the file is empty",
-			Remedy:  "begin with `cluster:` and `nodes:`; docs/configuration.md has a complete example",
+			Remedy:  "begin with `cluster:` and `nodes:`; docs/reference/configuration.md has a complete example",
 		})
 		return nil, false
 	case 1:

@@ -87,6 +87,6 @@ func (r *reader) checkCommit(c *Config) {
 			"set mode to auto or advise, or commit to local")
 	case c.Engine == EnginePglogical || c.Engine == EngineSpock:
 		r.problem("commit", `"quorum" is offered only with PostgreSQL's own replication, and engine is `+show(string(c.Engine)),
-			"set commit to local (docs/quorum.md#pglogical-and-spock)")
+			"set commit to local (docs/start/quorum.md#pglogical-and-spock)")
 	}
 }

@@ -6,7 +6,7 @@ import "time"
 // node, and one of a survivor.
 type Conflicts string
 
-// The policies; docs/conflicts.md says what each means for every kind of conflict.
+// The policies; docs/operating/conflicts.md says what each means for every kind of conflict.
 const (
 	// LastUpdateWins keeps the write with the later commit timestamp, and on a
 	// tie that of the node with the greater name.

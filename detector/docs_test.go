@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// conditionTable has the conditions as docs/detection.md has them: what follows from most kinds of
+// conditionTable has the conditions as docs/reference/detection.md has them: what follows from most kinds of
 // evidence is said once, with the kind.
 func conditionTable() string {
 	kinds := map[Kind]string{}
@@ -42,7 +42,7 @@ func conditionTable() string {
 
 // The documented table is this one. Run with -rewrite to bring it up to date.
 func TestConditionsAreDocumented(t *testing.T) {
-	const path, begin, end = "../docs/detection.md", "<!-- conditions -->\n", "<!-- /conditions -->\n"
+	const path, begin, end = "../docs/reference/detection.md", "<!-- conditions -->\n", "<!-- /conditions -->\n"
 	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

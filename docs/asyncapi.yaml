@@ -4,7 +4,7 @@ info:
   title: Healer's events
   version: '1'
   description: >-
-    What Healer publishes about an active-active PostgreSQL cluster. docs/events.md says
+    What Healer publishes about an active-active PostgreSQL cluster. docs/reference/events.md says
     how to read it, and what is guaranteed.
 defaultContentType: application/cloudevents+json
 servers:

@@ -5,7 +5,7 @@ info:
   description: >-
     What an agent knows of an active-active PostgreSQL cluster, and the ways to steer it.
     Every agent serves it at its `api` address. Requests never query the databases.
-    docs/operations.md says how it is used, docs/events.md what events mean.
+    docs/operating/operations.md says how it is used, docs/reference/events.md what events mean.
 servers:
   - url: http://{agent}
     variables:
@@ -140,7 +140,7 @@ paths:
       summary: New and stored events
       description: >-
         Server-sent events: `event` is the kind, `data` the CloudEvent as one line of JSON
-        (docs/events.md), `id` its time and id with a slash between them. A comment comes at
+        (docs/reference/events.md), `id` its time and id with a slash between them. A comment comes at
         least every 15 s. A reader that comes back sends the last `id` as Last-Event-ID, as
         browsers do, and gets what has happened since; what happened up to a minute before
         it may come again, with the ids it had.
@@ -596,7 +596,7 @@ components:
       - nodes
       type: object
     Condition:
-      description: "Condition is a row of the detector's table: docs/detection.md."
+      description: "Condition is a row of the detector's table: docs/reference/detection.md."
       properties:
         code:
           type: string

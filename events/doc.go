@@ -7,7 +7,7 @@
 // for a broker, and a Subscriber delivers no id twice.
 //
 // Events do not start, stop or change a plan. Agents read them for the status, known
-// differences and hooks; see docs/decisions/0004-level-triggered.md.
+// differences and hooks; see docs/internals/decisions/0004-level-triggered.md.
 //
 // Package events must never import a broker; events/natsbus is the adapter, and
 // events/eventstest a fake with the same contract.

@@ -111,7 +111,7 @@ type Incomplete struct {
 // LeftOut is a live node that a recovery does not heal and compare.
 type LeftOut struct {
 	Node string `json:"node"`
-	// Reason is a code of docs/troubleshooting.md.
+	// Reason is a code of docs/operating/troubleshooting.md.
 	Reason string `json:"reason"`
 	Why    string `json:"why"`
 	Remedy string `json:"remedy"`
@@ -196,7 +196,7 @@ type Lost struct {
 type Failed struct {
 	Plan string `json:"plan"`
 	Node string `json:"node"`
-	// Reason is a code, most of them in docs/troubleshooting.md.
+	// Reason is a code, most of them in docs/operating/troubleshooting.md.
 	Reason string `json:"reason"`
 	Error  string `json:"error"`
 	Hint   string `json:"hint,omitempty"`
@@ -256,7 +256,7 @@ type Judged struct {
 	Life string `json:"life"`
 	// Reason is who saw what.
 	Reason string `json:"reason"`
-	// Condition is the strongest that decided, one of docs/detection.md.
+	// Condition is the strongest that decided, one of docs/reference/detection.md.
 	Condition string `json:"condition,omitempty"`
 	// Findings are conditions to report although the node may well live.
 	Findings []string `json:"findings,omitempty"`

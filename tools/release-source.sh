@@ -11,7 +11,7 @@ renewed=(github.com/jackc/pglogrepl)
 
 commit=$(tools/releases.sh "${1:?a release, such as 0.7, or a commit}")
 commit=$(git rev-parse --verify --quiet "$commit^{commit}") || {
-	echo "this clone has no release or commit $1: see docs/upgrades.md, or git fetch --unshallow" >&2
+	echo "this clone has no release or commit $1: see docs/operating/upgrades.md, or git fetch --unshallow" >&2
 	exit 1
 }
 dir=${2:?the directory for its source}

@@ -9,7 +9,7 @@ import (
 )
 
 // spock is the name of the engine. The rules of this file are for what it does itself,
-// also in a mesh without Healer; see docs/engines.md.
+// also in a mesh without Healer; see docs/reference/engines.md.
 const spock = "spock"
 
 // unreported is for how long before a crash the provider may not have received

@@ -64,7 +64,7 @@ func (x Expect) check(nodes []string) []error {
 	for field, kinds := range map[string][]string{"events": x.Events, "never": x.Never} {
 		for _, k := range kinds {
 			if !known(k) {
-				errs = append(errs, fmt.Errorf("expect.%s %q: use an event kind from docs/events.md", field, k))
+				errs = append(errs, fmt.Errorf("expect.%s %q: use an event kind from docs/reference/events.md", field, k))
 			}
 		}
 	}

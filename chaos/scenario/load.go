@@ -218,7 +218,7 @@ func (e Event) check(nodes []string) []error {
 		errs = append(errs, fmt.Errorf("for %s: use 0s to 24h", e.For))
 	}
 	if e.Until != "" && (!known(e.Until) || e.For == 0) {
-		errs = append(errs, fmt.Errorf("until %q: use an event kind from docs/events.md, and limit the wait with for", e.Until))
+		errs = append(errs, fmt.Errorf("until %q: use an event kind from docs/reference/events.md, and limit the wait with for", e.Until))
 	}
 	kind, step := strings.CutPrefix(e.After, "step ")
 	switch {
@@ -226,7 +226,7 @@ func (e Event) check(nodes []string) []error {
 	case step && !slices.Contains(steps(), kind):
 		errs = append(errs, fmt.Errorf("after %q: the steps are %s", e.After, strings.Join(steps(), ", ")))
 	case !step && !known(kind):
-		errs = append(errs, fmt.Errorf(`after %q: use an event kind from docs/events.md, or "step" with one of %s`, e.After, strings.Join(steps(), ", ")))
+		errs = append(errs, fmt.Errorf(`after %q: use an event kind from docs/reference/events.md, or "step" with one of %s`, e.After, strings.Join(steps(), ", ")))
 	}
 	if e.placed() && e.Node == e.Peer {
 		errs = append(errs, fmt.Errorf("peer %q: it is the node itself: name another role", e.Peer))

@@ -58,7 +58,7 @@ type Scenario struct {
 	ListHosts bool `yaml:"list_hosts,omitempty"`
 	// DDLTriggers is their key ddl_triggers, with HandsOff, Primary or Roaming.
 	DDLTriggers bool `yaml:"ddl_triggers,omitempty"`
-	// Tutorial gives a local cluster the roles of docs/tutorial.md, which are no superusers, and the rest of its file.
+	// Tutorial gives a local cluster the roles of docs/start/tutorial.md, which are no superusers, and the rest of its file.
 	// It needs Writers primary, Commit quorum and DDLTriggers.
 	Tutorial bool `yaml:"tutorial,omitempty"`
 	// Savepoints lets the clients of Primary roll back to savepoints.

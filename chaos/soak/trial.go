@@ -177,7 +177,7 @@ func advice(s *scenario.Scenario, found report.Trial) (all []string) {
 		add(func(x report.Table) int { return x.Conflicts },
 			"writes to %s conflict, and only the last one counts: send them to the primary (--writers primary)")
 		add(func(x report.Table) int { return x.Duplicates },
-			"nodes have created the same rows in %s: create them on the primary (--writers primary), or see docs/duplicates.md")
+			"nodes have created the same rows in %s: create them on the primary (--writers primary), or see docs/operating/duplicates.md")
 	}
 	if s.Commit != "quorum" {
 		add(func(x report.Table) int { return x.LeftOut },

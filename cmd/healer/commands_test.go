@@ -12,13 +12,13 @@ import (
 	"github.com/spf13/cobra"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write docs/commands.md from the commands")
+var rewrite = flag.Bool("rewrite", false, "write docs/reference/commands.md from the commands")
 
 const commandsIntro = `# Commands
 
 <!-- Generated from the commands: go test ./cmd/healer -run TestCommandsPage -args -rewrite -->
 
-This page has the text of ~healer COMMAND --help~ for every command. [Operations](operations.md) shows which ones you need day to day.
+This page has the text of ~healer COMMAND --help~ for every command. [Operations](../operating/operations.md) shows which ones you need day to day.
 
 Commands find the [configuration file](configuration.md) through ~--config~, ~HEALER_CONFIG~ or ~/etc/healer/healer.yaml~.
 Unless a command says otherwise, it exits with 0 when it is done, 1 when it has failed or refused, and 64 on wrong usage.
@@ -33,9 +33,9 @@ func TestEveryCommandHasAGroup(t *testing.T) {
 	}
 }
 
-// TestCommandsPage checks that docs/commands.md is what the commands say about themselves.
+// TestCommandsPage checks that docs/reference/commands.md is what the commands say about themselves.
 func TestCommandsPage(t *testing.T) {
-	const path = "../../docs/commands.md"
+	const path = "../../docs/reference/commands.md"
 	want := commandsPage(newApp().Root())
 	if *rewrite {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
@@ -47,7 +47,7 @@ func TestCommandsPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(string(got), want); diff != "" {
-		t.Errorf("docs/commands.md is out of date; run this test with -args -rewrite:\n%s", diff)
+		t.Errorf("docs/reference/commands.md is out of date; run this test with -args -rewrite:\n%s", diff)
 	}
 }
 

@@ -56,7 +56,7 @@ func manualPage(t *testing.T, name string) string {
 // tutorialSetUp returns the tutorial up to the healthy cluster.
 func tutorialSetUp(t *testing.T) string {
 	t.Helper()
-	setUp, _, found := strings.Cut(manualPage(t, "tutorial.md"), "\n## Write on all nodes")
+	setUp, _, found := strings.Cut(manualPage(t, "start/tutorial.md"), "\n## Write on all nodes")
 	if !found {
 		t.Fatal("the tutorial lacks the heading that ends its set-up")
 	}
@@ -75,16 +75,16 @@ func TestTutorialIsShort(t *testing.T) {
 func TestTutorial(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
-	followPage(t, manualPage(t, "tutorial.md"))
+	followPage(t, manualPage(t, "start/tutorial.md"))
 }
 
 func TestTutorialWithOneWriterAndRestore(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
-	page := manualPage(t, "one-writer.md")
+	page := manualPage(t, "start/one-writer.md")
 	initCommand := regexp.MustCompile(`(?m)^healer init .*\\\n.*\n`)
 	setUp := initCommand.ReplaceAllLiteralString(tutorialSetUp(t), initCommand.FindString(page))
-	followPage(t, setUp+initCommand.ReplaceAllString(page, "")+manualPage(t, "restores.md"))
+	followPage(t, setUp+initCommand.ReplaceAllString(page, "")+manualPage(t, "operating/restores.md"))
 }
 
 // followPage checks that a page's commands run as they are written, that none fails, and that they print what it shows,

@@ -1,4 +1,4 @@
-# kubectl apply -k deploy/kubernetes: see docs/deployment.md#kubernetes.
+# kubectl apply -k deploy/kubernetes: see docs/operating/deployment.md#kubernetes.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: healer

@@ -45,7 +45,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} fails again and again"
-          description: "It is taken back only after it has answered for the hold-down. See docs/detection.md#flapping."
+          description: "It is taken back only after it has answered for the hold-down. See docs/reference/detection.md#flapping."
       - alert: HealerAgentGone
         expr: max by (cluster, node) (healer_agent_alive) == 0
         for: 2m
@@ -93,7 +93,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A {{ $labels.kind }} slot on {{ $labels.node }} holds back much WAL{{ with $labels.for }} for {{ . }}{{ end }}"
-          description: "See `slots.warn_bytes` and `slots.max_bytes` in docs/configuration.md."
+          description: "See `slots.warn_bytes` and `slots.max_bytes` in docs/reference/configuration.md."
       - alert: HealerSlotLost
         expr: max by (cluster, node, for, kind) (healer_slot_wal_status{status=~"lost|unreserved", kind!="history"}) == 1
         labels: {severity: critical}
@@ -105,14 +105,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} may have transactions that no survivor has"
-          description: "Keep its disk. See docs/choosing.md#unsent-commits."
+          description: "Keep its disk. See docs/start/choosing.md#unsent-commits."
       - alert: HealerRefuses
         expr: max by (cluster, subject, reason) (healer_refusals) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "The recovery of {{ $labels.subject }} is refused: {{ $labels.reason }}"
-          description: "The remedy is in `healer status` and in docs/troubleshooting.md."
+          description: "The remedy is in `healer status` and in docs/operating/troubleshooting.md."
       - alert: HealerRecoveryFailed
         expr: time() - max by (cluster, kind, reason) (healer_recovery_last_end_timestamp_seconds{result="failed"}) < 600
         labels: {severity: critical}
@@ -124,7 +124,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A {{ $labels.kind }} has left out a node that is not lost: {{ $labels.reason }}"
-          description: "Its rows may differ: docs/troubleshooting.md#when-a-recovery-leaves-a-node-out."
+          description: "Its rows may differ: docs/operating/troubleshooting.md#when-a-recovery-leaves-a-node-out."
       - alert: HealerPaused
         expr: max by (cluster) (healer_paused) == 1
         for: 1h
@@ -137,7 +137,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} is suspected and cleared again and again"
-          description: "It is slow, or the network loses packets: see the round trips in healer status --all, and docs/detection.md."
+          description: "It is slow, or the network loses packets: see the round trips in healer status --all, and docs/reference/detection.md."
       - alert: HealerEventsWait
         expr: max by (cluster, instance) (healer_outbox_depth) > 1000
         for: 10m

@@ -209,7 +209,7 @@ func TestAccessIsCorrected(t *testing.T) {
 	drained(t, b)
 }
 
-// The permissions in docs/security.md.
+// The permissions in docs/operating/security.md.
 var (
 	agents  = []string{"healer.v1.app.>", "$JS.API.>", "$JS.ACK.>"}
 	readers = []string{

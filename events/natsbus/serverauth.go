@@ -75,7 +75,7 @@ func newAuthenticator(a Authentication, cluster string) *authenticator {
 }
 
 // readerPermissions are those of a client that only reads the events of a cluster;
-// docs/security.md has the same for an external NATS. They do not suffice without openReaders.
+// docs/operating/security.md has the same for an external NATS. They do not suffice without openReaders.
 func readerPermissions(cluster string, shared []string) *server.Permissions {
 	stream := events.Stream(cluster)
 	var deny []string

@@ -76,7 +76,7 @@ func catalog() []entry {
 			At: at, Open: []topology.Finding{{Code: "table_withheld", Detail: "n3 no longer publishes public.account to n1", Remedy: "on n3: ALTER PUBLICATION mesh ADD TABLE public.account"}},
 		}},
 		{events.FindingNoted, "A failover would change roles or settings, or lose what is not replicated.", "node, time", events.Findings{At: at, Open: []topology.Finding{{
-			Code: "not_replicated", Detail: "a failover would lose the databases reports", Remedy: "docs/roles.md#what-a-failover-loses",
+			Code: "not_replicated", Detail: "a failover would lose the databases reports", Remedy: "docs/start/roles.md#what-a-failover-loses",
 		}}}},
 		{events.FindingCleared, "Such a finding is gone, and none is new.", "node, time", events.Findings{At: at, Open: []topology.Finding{}}},
 		{events.RepairSuperseded, "A readmission has kept only one version of rows that both sides had written.", "recovery, run, step", events.Superseded{

@@ -7,6 +7,6 @@
 //	go test ./events/schema -args -rewrite
 //
 // The same test generates README.md, docs/asyncapi.yaml, and the tables of
-// docs/events.md. A schema allows unknown fields, so that events of newer agents are
+// docs/reference/events.md. A schema allows unknown fields, so that events of newer agents are
 // valid as well.
 package schema

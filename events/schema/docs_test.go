@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	document = "../../docs/events.md"
+	document = "../../docs/reference/events.md"
 	fields   = "README.md"
 )
 
@@ -41,9 +41,9 @@ func kindTable() string {
 		sev, _ := c.kind.Severity()
 		data := ""
 		if typ := reflect.TypeOf(c.data); documented(typ) {
-			data = strings.Replace(typeName(typ), "(#", "(../events/schema/README.md#", 1)
+			data = strings.Replace(typeName(typ), "(#", "(../../events/schema/README.md#", 1)
 		}
-		fmt.Fprintf(&b, "| [`%s`](../events/schema/%s.json) | %s | %s | %s | %s |\n",
+		fmt.Fprintf(&b, "| [`%s`](../../events/schema/%s.json) | %s | %s | %s | %s |\n",
 			c.kind, c.kind, sev, strings.TrimSuffix(c.when, "."), c.same, data)
 	}
 	b.WriteByte('\n')

@@ -75,7 +75,7 @@ func (c *cluster) fork(late string) {
 }
 
 // A promoted standby lacks n1's last transactions, while all nodes are written to. Agents that may, take
-// it back by themselves, with the privileges that docs/privileges.md names.
+// it back by themselves, with the privileges that docs/reference/privileges.md names.
 func TestPromotedStandbyIsTakenBack(t *testing.T) {
 	t.Parallel()
 	for _, major := range []int{16, 18} {

@@ -3,7 +3,7 @@
 //
 //	codes.New("pooler").On(node).Errorf("%s is a connection pooler", address)
 //
-// The folder registry has a text file for each topic. Its paragraphs are either Markdown for docs/codes.md, or entries
+// The folder registry has a text file for each topic. Its paragraphs are either Markdown for docs/reference/codes.md, or entries
 // with these fields. An indented line continues the one before it.
 //
 //	code:    the code, which is declared once and never renamed
@@ -14,5 +14,8 @@
 //	remedy:  the standing remedy, which the program prints unless the caller has a more exact one
 //	advice:  what the reference says instead of the remedy, in Markdown
 //
-// go test ./docs checks that the source uses exactly the registered codes. With -args -rewrite it writes the reference.
+// A link is written as ../FOLDER/PAGE.md, because entries appear on pages in different folders of the manual.
+//
+// go test ./internal/lab/doctest checks that the source uses exactly the registered codes. With -args -rewrite it writes the
+// reference.
 package codes

@@ -35,7 +35,7 @@ func openEndpoints(f Facts) []Finding {
 	} {
 		if e.open && e.at != "" {
 			out = append(out, codes.New("endpoint_open").
-				Remedyf("run `healer secure`, or set %s: docs/security.md", e.key).
+				Remedyf("run `healer secure`, or set %s: docs/operating/security.md", e.key).
 				Reportf(Warning, e.risk, e.at))
 		}
 	}

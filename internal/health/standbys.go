@@ -193,7 +193,7 @@ func (c *standbyCheck) missingSlots() {
 		}
 		remedy := "the slot is synchronized after the next writes on the primary; the PostgreSQL log of " + c.Address + " shows what it is waiting for"
 		if there, _ := c.primary.slot(s.Name); !there.Failover {
-			remedy = fmt.Sprintf("on %s: disable its subscription to %s, SET (failover = true), and enable it: docs/failover.md", s.To, c.node.Name)
+			remedy = fmt.Sprintf("on %s: disable its subscription to %s, SET (failover = true), and enable it: docs/operating/failover.md", s.To, c.node.Name)
 		}
 		c.add(Warning, "standby_slot_missing", fmt.Sprintf("lacks slot %q, which the subscription of %s uses", s.Name, s.To), remedy)
 	}

@@ -31,7 +31,7 @@ func noTriggersKey(f Facts) []Finding {
 	}
 	return []Finding{codes.New("no_ddl_triggers").
 		Remedyf("add %s to the configuration file, run the SQL that healer grants --readable prints, "+
-			"and reload the agents: docs/migrations.md#switch-it-on", keys).
+			"and reload the agents: docs/start/migrations.md#switch-it-on", keys).
 		Reportf(Info, "%s", detail)}
 }
 
@@ -83,7 +83,7 @@ func triggers(f Facts, n topology.NodeState) []Finding {
 	case s.Version < installed.Version:
 		found.Code = "ddl_triggers_outdated"
 		found.Detail = "the event triggers were installed by an earlier version of Healer. Those of releases up to 0.7 " +
-			"trust their clients: any role may stop replication, and an owner may become a superuser: docs/upgrades.md"
+			"trust their clients: any role may stop replication, and an owner may become a superuser: docs/operating/upgrades.md"
 	case recordable && !s.Records() && len(f.Agents) > 0 && len(f.Config.Nodes) > 1 && allHaveTriggers(f):
 		found.Code, found.Detail = "ddl_triggers_idle", "the event triggers are installed, but agents have not switched them on"
 		found.Remedy = "check that mode is auto, Healer is not paused, and all agents have loaded a configuration " +

@@ -16,10 +16,10 @@ import (
 	"healer/internal/lab/localpg/pgtest"
 )
 
-// manual returns the text of docs/privileges.md between two strings.
+// manual returns the text of docs/reference/privileges.md between two strings.
 func manual(t *testing.T, from, to string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/privileges.md")
+	page, err := os.ReadFile("../../docs/reference/privileges.md")
 	_, text, found := strings.Cut(string(page), from)
 	if !found {
 		t.Fatalf("the page lacks %q; error %v", from, err)

@@ -13,7 +13,7 @@
 //     change that it records.
 //   - It changes only subscriptions that it has marked, and slots with Healer's names.
 //
-// A new engine needs a Dialect, an entry in internal/setup/engines, a name in config and a column in docs/engines.md, and must
+// A new engine needs a Dialect, an entry in internal/setup/engines, a name in config and a column in docs/reference/engines.md, and must
 // pass the suite in postgres/enginetest on a mesh of real servers. Its Dialect must ensure that
 //   - a subscription's Origin is the replication origin under which its apply worker commits;
 //   - a subscription that is disabled in a transaction stays disabled after the commit, whatever happens to its worker;

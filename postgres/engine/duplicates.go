@@ -90,7 +90,7 @@ func (e *Engine) MarkDuplicates(ctx context.Context, node string, made, removed 
 		if !fits {
 			return codes.New("duplicate_undecided").
 				Errorf("%s, and their primary keys are too long for Healer to resolve this duplicate: "+
-					"change or delete one of the rows by hand (docs/troubleshooting.md#changing-a-row-on-one-node)", d)
+					"change or delete one of the rows by hand (docs/operating/troubleshooting.md#changing-a-row-on-one-node)", d)
 		}
 		wanted = append(wanted, name)
 	}

@@ -304,7 +304,7 @@ func (t nodeDialect) unknownCatalogs(ctx context.Context, s *postgres.Server, ca
 	version := "of an unknown version"
 	_ = s.JSON(ctx, &version, `SELECT to_jsonb(extversion) FROM pg_extension WHERE extname = $1`, t.Extension())
 	return codes.New("engine_unread").Unready(true).
-		Remedy("use a version of it that docs/engines.md lists, or a newer version of Healer").
+		Remedy("use a version of it that docs/reference/engines.md lists, or a newer version of Healer").
 		Findingf("Healer does not know the catalogs of extension %s %s: %v", t.Extension(), version, cause)
 }
 

@@ -166,7 +166,7 @@ func (e *Engine) Replayable(ctx context.Context, node string, sub topology.Subsc
 	if why != "" {
 		return nil, codes.New("apply_fails").On(node).
 			Remedyf("the server log names the conflicting row; delete it on %s alone, as in "+
-				"docs/troubleshooting.md#changing-a-row-on-one-node, since a plain DELETE would reach all nodes", node).
+				"docs/operating/troubleshooting.md#changing-a-row-on-one-node, since a plain DELETE would reach all nodes", node).
 			Errorf("cannot resolve duplicates for subscription %q, because %s", sub.Name, why)
 	}
 	return e.Tables(ctx, node, sub)

@@ -429,7 +429,7 @@ func TestUnknownCatalogs(t *testing.T) {
 			s.exec(sql)
 			n := s.observed()
 			f, blocked := n.Blocked()
-			if !blocked || f.Code != "engine_unread" || !strings.Contains(f.Detail, "spock stand-in") || !strings.Contains(f.Remedy, "docs/engines.md") {
+			if !blocked || f.Code != "engine_unread" || !strings.Contains(f.Detail, "spock stand-in") || !strings.Contains(f.Remedy, "docs/reference/engines.md") {
 				t.Errorf("%+v", n.Findings)
 			}
 		})

@@ -32,7 +32,7 @@ type answer struct {
 
 // Survey reads settings, ids, tables with columns to which changes are added, and
 // recovery slots without WAL. Such columns have options of Spock's patches to PostgreSQL
-// (docs/conflicts.md).
+// (docs/operating/conflicts.md).
 func (Dialect) Survey() string {
 	return `SELECT jsonb_build_object('node', n.node_name, 'self', l.node_id::bigint,
 		'version', spock.spock_version_num(), 'release', spock.spock_version(), 'origins', ` + idsSQL + `,

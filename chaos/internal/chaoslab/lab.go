@@ -40,7 +40,7 @@ type Options struct {
 	FailoverGrace time.Duration
 	// OwnRoles gives each subscription a role of its own, so that one link can be locked out.
 	OwnRoles bool
-	// Tutorial gives Healer and the clients of the primary the roles of docs/tutorial.md, which are no superusers.
+	// Tutorial gives Healer and the clients of the primary the roles of docs/start/tutorial.md, which are no superusers.
 	Tutorial bool
 	// Front prepares for StartHAProxy and Switchover.
 	Front bool

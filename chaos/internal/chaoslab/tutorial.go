@@ -11,7 +11,7 @@ import (
 	"healer/internal/lab/localpg"
 )
 
-// The roles of docs/tutorial.md. Each has its name as its password.
+// The roles of docs/start/tutorial.md. Each has its name as its password.
 const (
 	healerRole = "healer"
 	appRole    = "app"

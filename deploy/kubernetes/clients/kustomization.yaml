@@ -1,4 +1,4 @@
-# kubectl apply -k deploy/kubernetes/clients: see docs/routing.md#kubernetes.
+# kubectl apply -k deploy/kubernetes/clients: see docs/operating/routing.md#kubernetes.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: healer

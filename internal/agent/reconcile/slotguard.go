@@ -46,7 +46,7 @@ func (g *SlotGuard) do(ctx context.Context, w planner.World, c planner.Chores) {
 func (g *SlotGuard) warn(near []planner.SlotRelease) {
 	const remedy = "bring the failed node back, or free disk space. At the limit, " +
 		"agents drop its replication slots if the configuration allows that, and the node then has to be readmitted: " +
-		"docs/nodes.md#a-long-absence"
+		"docs/operating/nodes.md#a-long-absence"
 	var slots, nodes []string
 	for _, r := range near {
 		slots = append(slots, r.Slot.Name)

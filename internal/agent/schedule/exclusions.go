@@ -92,7 +92,7 @@ type Exclusion struct {
 // The table cannot keep different agents, or an agent and a command, apart. That is done on the servers:
 //   - Advisory locks admit one running plan at a time: topology.RecoveryLock for recoveries, rejoins (apply.KeepOut) and the
 //     resolution of duplicates; topology.RelayLock for relays; and one lock each in workflow/member and workflow/schemachange.
-//   - Marks (docs/protocol.md#marks) record fences, bars, pending comparisons and subscriptions that Healer has taken over.
+//   - Marks (docs/internals/protocol.md#marks) record fences, bars, pending comparisons and subscriptions that Healer has taken over.
 //     The planner reads them, together with operators' pauses and maintenances, when it decides which plans may run.
 //   - Package permit refuses every repair of a table whose definition is changing, however long that takes. So the time
 //     limits below can cause a needless comparison, but no repair of such a table.

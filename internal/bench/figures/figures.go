@@ -46,7 +46,7 @@ func Rewrite(root string) error {
 
 // pages returns those that may have measured tables.
 func pages(root string) ([]string, error) {
-	manual, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
+	manual, err := filepath.Glob(filepath.Join(root, "docs", "*", "*.md"))
 	results, err2 := filepath.Glob(filepath.Join(root, "bench", "*.md"))
 	return append(manual, results...), errors.Join(err, err2)
 }

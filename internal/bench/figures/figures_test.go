@@ -60,7 +60,7 @@ func TestTablesAreThoseOfTheFiles(t *testing.T) {
 
 func TestPagesOfResultsHaveNoOtherFigures(t *testing.T) {
 	t.Parallel()
-	for _, page := range append(must(filepath.Glob(root+"/bench/*.md")), root+"/docs/performance.md") {
+	for _, page := range append(must(filepath.Glob(root+"/bench/*.md")), root+"/docs/reference/performance.md") {
 		for _, figure := range unbacked(text(page)) {
 			t.Errorf("%s: no file in bench/out is behind %q", must(filepath.Rel(root, page)), figure)
 		}
@@ -71,13 +71,13 @@ func TestHeadlinesAreInTheTables(t *testing.T) {
 	t.Parallel()
 	_, section, _ := strings.Cut(text(root, "README.md"), "\n## Measured\n")
 	section, _, _ = strings.Cut(section, "\n## ")
-	all, tables := headlines(section), tabled(text(root, "docs/performance.md"))
+	all, tables := headlines(section), tabled(text(root, "docs/reference/performance.md"))
 	if len(all) == 0 {
 		t.Fatal(`README.md has no figures under "## Measured"`)
 	}
 	for _, n := range all {
 		if !n.among(tables) {
-			t.Errorf("README.md, Measured: %q is in no table of docs/performance.md", n.text)
+			t.Errorf("README.md, Measured: %q is in no table of docs/reference/performance.md", n.text)
 		}
 	}
 }
@@ -93,7 +93,7 @@ func TestATableWithoutResultsIsRefused(t *testing.T) {
 		"bench-idle":    "idle.json: unexpected end",
 	} {
 		dir, page := t.TempDir(), "<!-- "+mark+" -->\n| 1 |\n<!-- end "+mark+" -->\n"
-		put(t, dir+"/docs/page.md", page)
+		put(t, dir+"/docs/reference/page.md", page)
 		put(t, dir+"/bench/out/clients.json", `{"results": {"failovers": []}}`)
 		put(t, dir+"/bench/out/writers.json", `{"results": {}}`)
 		put(t, dir+"/bench/out/chaos.jsonl", `{"nodes": 3, "pg": 18}`)
@@ -101,7 +101,7 @@ func TestATableWithoutResultsIsRefused(t *testing.T) {
 		if err := Rewrite(dir); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: the error is %v, want %q", mark, err, want)
 		}
-		if got := text(dir, "docs/page.md"); got != page {
+		if got := text(dir, "docs/reference/page.md"); got != page {
 			t.Errorf("%s: the page has become %q", mark, got)
 		}
 	}

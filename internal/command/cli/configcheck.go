@@ -71,7 +71,7 @@ func missingSecrets(file string, c *config.Config) error {
 		if _, _, err := hostfiles.HookSecret(h.SecretFile, c.Cluster, file, filepath.Dir(hostfiles.Installed)); err != nil {
 			problems = append(problems, config.Problem{
 				File: file, Field: fmt.Sprintf("hooks[%d].secret_file", i), Message: err.Error(),
-				Remedy: "create the file, readable only by the agent's user: docs/configuration.md#hooks",
+				Remedy: "create the file, readable only by the agent's user: docs/reference/configuration.md#hooks",
 			})
 		}
 	}

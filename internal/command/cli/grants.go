@@ -40,7 +40,7 @@ and again when a replicated object gets a new owner:
 Without --readable, the statement that installs the event triggers is compressed. That
 form is only for scripts that pass the output to psql -c, which takes at most 128 KiB.
 
-With --role it needs no configuration file. docs/privileges.md explains each grant.`,
+With --role it needs no configuration file. docs/reference/privileges.md explains each grant.`,
 		Args: NoArgs,
 	}
 	file, out := ConfigFlag(cmd), cmd.Flags().StringP("output", "o", "text", "how to write the result: `text|json`")

@@ -158,7 +158,7 @@ func (s *settings) run(cmd *cobra.Command, given conninfo.Params, check config.D
 	moved := s.ports.makeWay(m.nodes[0].Place, cmd.Flags().Changed)
 	p := planOf(cmp.Or(s.cluster, clusterName(m.nodes[0].Database)), m, s.ports, environ)
 	if moved {
-		p.Notes = append(p.Notes, "the servers replicate another database too, so these agents have other ports (docs/deployment.md#a-second-database)")
+		p.Notes = append(p.Notes, "the servers replicate another database too, so these agents have other ports (docs/operating/deployment.md#a-second-database)")
 	}
 	p.write(config.Writers(s.writers))
 	p.chooseCommit(config.Commit(s.commit))

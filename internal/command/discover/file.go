@@ -52,13 +52,13 @@ type plan struct {
 func (p *plan) write(w config.Writers) {
 	p.Writers = w
 	if w == config.WritersPrimary {
-		p.settings += "writers: primary      # the other nodes are read-only; all: clients write to any node (docs/configuration.md#writers)\n"
+		p.settings += "writers: primary      # the other nodes are read-only; all: clients write to any node (docs/reference/configuration.md#writers)\n"
 		if p.Engine == string(config.EngineNative) {
-			p.settings += "roles: {follow: true} # the other nodes get the primary's roles, passwords and database settings (docs/roles.md)\n"
+			p.settings += "roles: {follow: true} # the other nodes get the primary's roles, passwords and database settings (docs/start/roles.md)\n"
 		}
 		return
 	}
-	p.settings += "# writers: primary    # the other nodes are read-only, and sequences stay as they are (docs/configuration.md#writers)\n"
+	p.settings += "# writers: primary    # the other nodes are read-only, and sequences stay as they are (docs/reference/configuration.md#writers)\n"
 	p.Notes = append(p.Notes, "clients may write to all nodes, so new sequences count by 10: for an application that was written for one server, "+
 		"set writers to primary (--writers primary)")
 }
@@ -77,12 +77,12 @@ func (p *plan) trust(m mesh, named []string) {
 }
 
 func trustLine(list string) string {
-	return "schema: {trust: [" + list + "]}    # the roles that may have Healer's rights (docs/security.md#owners-of-tables)\n"
+	return "schema: {trust: [" + list + "]}    # the roles that may have Healer's rights (docs/operating/security.md#owners-of-tables)\n"
 }
 
 func (p *plan) limitSlots(size string) {
 	if size != "" {
-		p.settings += "slots: {max_bytes: " + size + "}    # the WAL that a server retains for a lost node (docs/nodes.md#a-long-absence)\n"
+		p.settings += "slots: {max_bytes: " + size + "}    # the WAL that a server retains for a lost node (docs/operating/nodes.md#a-long-absence)\n"
 	}
 }
 
@@ -220,11 +220,11 @@ func (p *plan) advise(m mesh, secret bool) {
 	}
 	for i, n := range m.nodes {
 		if servers(n.dsn) > 1 {
-			add("%s has several servers, and its agent was assigned to the first: use a host that survives a failover, and set detection.failover_grace (docs/failover.md)", p.Nodes[i].Name)
+			add("%s has several servers, and its agent was assigned to the first: use a host that survives a failover, and set detection.failover_grace (docs/operating/failover.md)", p.Nodes[i].Name)
 		}
 	}
 	if len(m.nodes) == 2 {
-		add("two nodes need a witness: without one Healer only advises (docs/detection.md#witnesses)")
+		add("two nodes need a witness: without one Healer only advises (docs/reference/detection.md#witnesses)")
 	}
 }
 
@@ -242,7 +242,7 @@ func (p plan) text() string {
 			release(n.Version), n.SystemID, n.Name, yamlString(n.DSN), yamlString(n.Gossip), yamlString(n.API), yamlString(n.Client), yamlString(n.Route))
 	}
 	if p.Engine == string(config.EngineNative) {
-		b.WriteString("# For nodes that have standbys of their own (docs/failover.md):\n# detection: {failover_grace: 30s}\n")
+		b.WriteString("# For nodes that have standbys of their own (docs/operating/failover.md):\n# detection: {failover_grace: 30s}\n")
 	}
 	return b.String()
 }

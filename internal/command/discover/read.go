@@ -198,7 +198,7 @@ func (s server) fit() error {
 		return codes.New("conninfo_unreadable").
 			Remedyf("as a superuser run in database %s of every node: GRANT SELECT (subconninfo) ON "+
 				"pg_catalog.pg_subscription TO %s;\nIf a managed service refuses that, write the file yourself "+
-				"(docs/configuration.md#example): agents do without it, "+
+				"(docs/reference/configuration.md#example): agents do without it, "+
 				"and healer doctor lists what else the role lacks", postgres.Ident(s.Database), postgres.Ident(s.Role)).
 			Errorf("role %s may not read pg_subscription.subconninfo, which Healer needs to find the other nodes",
 				s.Role)

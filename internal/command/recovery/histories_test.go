@@ -27,7 +27,7 @@ type difference struct {
 	worker, replay string
 }
 
-// intended returns the table that docs/engines.md shows. Histories avoid these meetings.
+// intended returns the table that docs/reference/engines.md shows. Histories avoid these meetings.
 func intended() []difference {
 	native, spock := []string{localpg.Native}, []string{localpg.Spock}
 	all := []string{localpg.Native, localpg.Pglogical, localpg.Spock}

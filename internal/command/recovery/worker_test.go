@@ -36,7 +36,7 @@ func TestSpockReplayLeavesWhatTheWorkerLeaves(t *testing.T) {
 
 func TestManualListsTheIntendedDifferences(t *testing.T) {
 	t.Parallel()
-	manual, err := os.ReadFile("../../../docs/engines.md")
+	manual, err := os.ReadFile("../../../docs/reference/engines.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestManualListsTheIntendedDifferences(t *testing.T) {
 			d.change, d.finds, names.Replace(strings.Join(d.engines, ", ")), d.worker, d.replay)
 	}
 	if !strings.Contains(string(manual), table+"\n") {
-		t.Errorf("docs/engines.md lacks this table:\n%s", table)
+		t.Errorf("docs/reference/engines.md lacks this table:\n%s", table)
 	}
 }
 

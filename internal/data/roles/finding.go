@@ -22,7 +22,7 @@ func (m Mesh) Findings(differences map[string][]Change) (found []topology.Findin
 	}
 	switch {
 	case !m.Copy:
-		remedy = "let agents copy roles and settings (docs/roles.md); or " + remedy
+		remedy = "let agents copy roles and settings (docs/start/roles.md); or " + remedy
 	case m.Advise:
 		remedy = "set mode: auto, so that agents copy roles; or " + remedy +
 			" (for a password, use the hash that pg_dumpall --roles-only prints on the primary)"

@@ -9,7 +9,7 @@ import (
 )
 
 // healer is a model of the plans that run beside the role: the recovery, the rejoin and the comparison. It does in one step what
-// each of them promises in docs/protocol.md, on the nodes that the acting agent reaches.
+// each of them promises in docs/internals/protocol.md, on the nodes that the acting agent reaches.
 type healer struct {
 	*world
 	agent *node
@@ -85,7 +85,7 @@ func (h healer) fence(lost *node) (acted bool) {
 }
 
 // watermark returns how much of a node's log counts, and a node that has it. What a node with marks has received of a deposed
-// primary does not count, if there is another. The real recovery is less strict: see the limits of a tail in docs/protocol.md.
+// primary does not count, if there is another. The real recovery is less strict: see the limits of a tail in docs/internals/protocol.md.
 func (h healer) watermark(origin *node) (lsn int, source *node) {
 	for _, strict := range []bool{term.WasDeposed(h.marks, origin.name), false} {
 		for _, n := range h.up {

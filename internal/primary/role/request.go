@@ -132,7 +132,7 @@ func (s *step) whyNotForced() error {
 			Errorf("%s cannot be the primary: %s", s.node, why)
 	}
 	if why := s.writable.noQuorum; why != "" {
-		return codes.New("no_quorum").Remedy("bring back a node, or see docs/quorum.md#go-on-without-a-quorum").
+		return codes.New("no_quorum").Remedy("bring back a node, or see docs/start/quorum.md#go-on-without-a-quorum").
 			Errorf("%s cannot be the primary: %s", s.node, why)
 	}
 	return nil

@@ -356,7 +356,7 @@ func firstFailure(removed string) error {
 }
 
 func TestProtocolHasEveryCondition(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/protocol.md")
+	page, err := os.ReadFile("../../../docs/internals/protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}

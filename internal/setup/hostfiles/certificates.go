@@ -31,7 +31,7 @@ const (
 	// backdated allows for hosts whose clocks are behind.
 	backdated = day
 
-	startOver = "to replace all secrets see docs/security.md#replace-secrets"
+	startOver = "to replace all secrets see docs/operating/security.md#replace-secrets"
 )
 
 // authority is the cluster's CA.

@@ -20,7 +20,7 @@ import (
 
 const (
 	// Setting is the line of a cluster's file that turns the secrets on.
-	Setting = "secrets: secrets      # keys, tokens and certificates, beside this file (docs/security.md)\n"
+	Setting = "secrets: secrets      # keys, tokens and certificates, beside this file (docs/operating/security.md)\n"
 	// Installed is where the package expects the cluster's file.
 	Installed = "/etc/healer/healer.yaml"
 )

@@ -172,7 +172,7 @@ func (r *filling) allot(ctx context.Context) error {
 	}
 	r.note("clients may write to all nodes, so Healer gives each node its own sequence values by setting the increment to 10, " +
 		"also for new sequences: ids that would be 4 and 5 in a lookup table become 21 and 31. If the application relies on such ids, " +
-		"set `writers: primary` (docs/sequences.md#with-one-writer)")
+		"set `writers: primary` (docs/operating/sequences.md#with-one-writer)")
 	got, err := sequences.Allot(ctx, r.sequenceJob())
 	r.allotting = got.SQL
 	if err != nil || len(got.Crowded) == 0 {

@@ -145,7 +145,7 @@ func (r *filling) planFirstPublication(ctx context.Context) (string, error) {
 			Errorf("the database has no table to replicate")
 	}
 	if r.Config.Schema.Heal != config.HealSchema {
-		r.note("publication %s contains the tables that exist now; add future tables to it on every node (docs/nodes.md#from-a-single-server)", firstPublication)
+		r.note("publication %s contains the tables that exist now; add future tables to it on every node (docs/operating/nodes.md#from-a-single-server)", firstPublication)
 	}
 	return fmt.Sprintf("CREATE PUBLICATION %[1]s FOR TABLE %[2]s; ALTER PUBLICATION %[1]s OWNER TO %[3]s",
 		firstPublication, strings.Join(roots, ", "), postgres.Ident(r.to[r.source].Owner)), nil

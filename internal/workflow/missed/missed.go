@@ -264,7 +264,7 @@ func (m *missed) removePlaceholders(ctx context.Context) (failed error) {
 		})
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("table %s on %s still has a temporary row with key (%s) that Healer inserted to unblock an apply worker: "+
-				"delete it on that node alone (docs/troubleshooting.md#changing-a-row-on-one-node). Healer's own DELETE failed: %w", row.TableName, m.node, strings.Join(row.Key, ", "), err))
+				"delete it on that node alone (docs/operating/troubleshooting.md#changing-a-row-on-one-node). Healer's own DELETE failed: %w", row.TableName, m.node, strings.Join(row.Key, ", "), err))
 		}
 	}
 	return failed

@@ -269,7 +269,7 @@ func notEqual(p planner.Plan, l *gap.Laggard, report rowsync.Report) error {
 	bad, class := step.Differing(report)
 	return codes.New("rows_differ").On(l.Target).Class(class).
 		Remedyf("list them with healer verify --repair --dry-run --origin %s, and make them equal by hand as in "+
-			"docs/troubleshooting.md#changing-a-row-on-one-node; or healer node rebuild %s --dry-run",
+			"docs/operating/troubleshooting.md#changing-a-row-on-one-node; or healer node rebuild %s --dry-run",
 			p.Node, l.Target).
 		Errorf("some rows still differ between %s and %s, so the recovery of %s cannot finish: %s",
 			l.Source, l.Target, p.Node, bad)

@@ -191,7 +191,7 @@ func unequalRows(p planner.Plan, report rowsync.Report) error {
 	bad, class := step.Differing(report)
 	return codes.New("rows_differ").On(p.Node).Class(class).
 		Remedy("list them with healer verify --repair --dry-run, "+
-			"and make them equal by hand as in docs/troubleshooting.md#changing-a-row-on-one-node").
+			"and make them equal by hand as in docs/operating/troubleshooting.md#changing-a-row-on-one-node").
 		Errorf("some rows still differ between %s and the other nodes (%s): %s",
 			p.Node, strings.Join(p.Survivors, ", "), bad)
 }

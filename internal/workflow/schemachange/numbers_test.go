@@ -151,7 +151,7 @@ func TestParentInANewTableIsNotDeleted(t *testing.T) {
 	}
 }
 
-// Fixtures have ids of their own, and then set the sequence to the last. These are the remedies in docs/sequences.md.
+// Fixtures have ids of their own, and then set the sequence to the last. These are the remedies in docs/operating/sequences.md.
 func TestRemediesAfterSetval(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()

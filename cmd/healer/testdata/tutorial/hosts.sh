@@ -1,4 +1,4 @@
-# Three hosts with servers for docs/tutorial.md, which is sourced at the end. Run it as process 1 of new network,
+# Three hosts with servers for docs/start/tutorial.md, which is sourced at the end. Run it as process 1 of new network,
 # mount and PID namespaces. W is a directory with bin/healer, application.sql and page.sh, UNIT the package's unit file.
 set -eE -o pipefail
 [ $$ = 1 ]

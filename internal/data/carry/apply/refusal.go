@@ -47,7 +47,7 @@ func (a *applier) refusalFault(ctx context.Context, e *refusedError) error {
 	return &Clash{
 		Op: o, pg: pg, Other: other, Conflict: c,
 		Fault: a.fault("constraint_violated",
-			"correct the data that violates "+name+" on "+a.s.Target.Node+" only (docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
+			"correct the data that violates "+name+" on "+a.s.Target.Node+" only (docs/operating/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
 			o.Table, o.lsn, fmt.Errorf("%s rejects row (%s), written by %s: %w: %s", name, o.Table.rowName(o.key),
 				db.Written(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}), pg, why)),
 	}
@@ -56,7 +56,7 @@ func (a *applier) refusalFault(ctx context.Context, e *refusedError) error {
 func (a *applier) refusedCommit(o op, pg *pgconn.PgError) error {
 	return codes.New("constraint_violated").On(a.s.Target.Node).
 		Remedyf("correct the data that violates constraint %s on %s only "+
-			"(docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
+			"(docs/operating/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again",
 			pg.ConstraintName, a.s.Target.Node).
 		Errorf("transaction %s of %s, table %s.%s: COMMIT failed: %w: %s",
 			o.lsn, a.s.Target.Origin, pg.SchemaName, pg.TableName, pg, pg.Detail)

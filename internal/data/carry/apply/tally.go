@@ -180,7 +180,7 @@ func (a *applier) stop(o op, kind topology.ConflictKind, was string) error {
 	}
 	a.report.Conflicts.Add(a.conflict(o, kind, local, topology.ActionStopped))
 	return a.fault("conflict_stopped",
-		"set recovery.conflicts to last_update_wins in the configuration file, or correct the row on this node alone (docs/troubleshooting.md#changing-a-row-on-one-node), "+
+		"set recovery.conflicts to last_update_wins in the configuration file, or correct the row on this node alone (docs/operating/troubleshooting.md#changing-a-row-on-one-node), "+
 			"then run the recovery again", o.Table, o.lsn,
 		fmt.Errorf("the recovery has stopped at a conflict of type %s, because recovery.conflicts is set to stop at it: row (%s), written by %s, %s", kind, o.Table.rowName(o.key),
 			db.Written(keyset.Stamp{At: o.At, Author: a.s.Target.Origin}), who))

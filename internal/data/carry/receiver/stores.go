@@ -1,5 +1,5 @@
 // Package receiver lets an agent confirm a writer's commits as soon as they are on its disk, and gives them to its node if the
-// writer is lost. Package role decides when; docs/protocol.md has the rules.
+// writer is lost. Package role decides when; docs/internals/protocol.md has the rules.
 package receiver
 
 import (

@@ -104,7 +104,7 @@ func (v Version) writtenBy(node string) bool {
 // and the row arrives with its new number.
 func RenumberOn(node string) string {
 	return "to keep both rows, give each node its own numbers from the sequence, then give the row on " + node +
-		" a new one with UPDATE ... SET COLUMN = DEFAULT; see docs/sequences.md#rows-with-one-number"
+		" a new one with UPDATE ... SET COLUMN = DEFAULT; see docs/operating/sequences.md#rows-with-one-number"
 }
 
 // Renumber is the advice for keeping all rows while replication is running. The UPDATE must not be replicated, because it

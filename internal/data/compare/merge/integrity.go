@@ -194,7 +194,7 @@ func (m *Reconciliation) atRisk(hazards int) error {
 		examples = append(examples, h.String())
 	}
 	return codes.New(IntegrityAtRisk).On(m.Node).
-		Remedyf("correct the rows by hand (docs/troubleshooting.md#changing-a-row-on-one-node), or choose whose rows "+
+		Remedyf("correct the rows by hand (docs/operating/troubleshooting.md#changing-a-row-on-one-node), or choose whose rows "+
 			"win: healer node readmit %s --keep %s --dry-run for the other nodes' rows, or --keep %[1]s for its own",
 			m.Node, m.peers[0]).
 		Errorf("%d rows cannot be reconciled with the other nodes because of foreign keys or unique constraints, "+

@@ -109,7 +109,7 @@ func (m *Reconciliation) equal(report rowsync.Report, last bool) error {
 		}
 		return codes.New("diverged").On(m.Node).
 			Remedy("healer verify lists the rows; correct them, and run the command again; " +
-				"docs/troubleshooting.md#changing-a-row-on-one-node shows how to change a row on one node only").
+				"docs/operating/troubleshooting.md#changing-a-row-on-one-node shows how to change a row on one node only").
 			Wrap(err)
 	}
 	if report.Result == rowsync.Equal || !last {

@@ -74,7 +74,7 @@ type State struct {
 	CanOrder bool `json:"can_order"`
 	// Unanswered is set while clients have given up waiting for the records that keep rows in order.
 	Unanswered bool `json:"unanswered"`
-	// Off is set, with Disabled, if a superuser has used the emergency switch of docs/privileges.md.
+	// Off is set, with Disabled, if a superuser has used the emergency switch of docs/reference/privileges.md.
 	Off bool `json:"off"`
 	// Damage describes the objects that somebody has altered, dropped or added since the installation.
 	Damage []string `json:"-"`

@@ -222,7 +222,7 @@ func (s *Stream) Malformed(err error) error { return malformed(s.opts.Node, err)
 
 func malformed(node string, err error) error {
 	return codes.New("stream_malformed").On(node).
-		Remedy("docs/engines.md lists the supported versions and settings; " +
+		Remedy("docs/reference/engines.md lists the supported versions and settings; " +
 			"report a bug only if this server meets them").
 		Wrap(err)
 }

@@ -18,7 +18,7 @@ const namedKeys = 20
 func diverged(stuck []*Suspect) error {
 	fault := codes.New("diverged").
 		Remedy("make the named rows equal by hand, on each node without replicating the change "+
-			"(docs/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again").
+			"(docs/operating/troubleshooting.md#changing-a-row-on-one-node), then run the recovery again").
 		Errorf("%d rows differ between the survivors: %s", len(stuck), list(stuck))
 	if i := slices.IndexFunc(stuck, func(s *Suspect) bool { return s.problem != nil }); i >= 0 {
 		fault.Err = fmt.Errorf("%w; a repair failed: %w", fault.Err, stuck[i].problem)

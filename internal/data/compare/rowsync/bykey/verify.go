@@ -332,7 +332,7 @@ func (v *Verifier) fault() error {
 		return nil
 	case v.Policy.Conflicts == conflict.Stop:
 		return codes.New("conflict_stopped").
-			Remedy("make the named rows equal by hand (docs/troubleshooting.md#changing-a-row-on-one-node) or set "+
+			Remedy("make the named rows equal by hand (docs/operating/troubleshooting.md#changing-a-row-on-one-node) or set "+
 				"recovery.conflicts to last_update_wins, then run the recovery again").
 			Errorf("%d rows differ between the survivors: %s", len(v.stuck), list(v.stuck))
 	case slices.ContainsFunc(v.stuck, (*Suspect).undecided):
