@@ -69,15 +69,15 @@ func TestPagesOfResultsHaveNoOtherFigures(t *testing.T) {
 
 func TestHeadlinesAreInTheTables(t *testing.T) {
 	t.Parallel()
-	_, section, _ := strings.Cut(text(root, "README.md"), "\n## Measured\n")
+	_, section, _ := strings.Cut(text(root, "README.md"), "\n### Time and resources\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	all, tables := headlines(section), tabled(text(root, "docs/reference/performance.md"))
 	if len(all) == 0 {
-		t.Fatal(`README.md has no figures under "## Measured"`)
+		t.Fatal(`README.md has no figures under "### Time and resources"`)
 	}
 	for _, n := range all {
 		if !n.among(tables) {
-			t.Errorf("README.md, Measured: %q is in no table of docs/reference/performance.md", n.text)
+			t.Errorf("README.md: %q is in no table of docs/reference/performance.md", n.text)
 		}
 	}
 }
