@@ -2,7 +2,7 @@
 // triggers. That works without an agent; the packages journal and tablelock connect it to the mesh.
 //
 // Each folder has one job. Its storage.sql has the tables and sequences, and the other files the functions.
-// docs/internals/installed.md follows a statement through them, and has the rules that they keep.
+// README.md follows a statement through them, and docs/internals/installed.md has the rules that they keep.
 package installed
 
 import (

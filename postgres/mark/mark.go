@@ -5,6 +5,8 @@
 // never replicated itself (a table would be, under FOR ALL TABLES). All databases of a server share the replication origins, so
 // a mark's name includes its database.
 //
+// README.md lists all names, and says when each is created and removed.
+//
 // The Parse functions invert the naming for every database and node name, and reject all other names. Of Healer's packages,
 // this one imports only topology.
 package mark

@@ -23,7 +23,7 @@ func TestIndexHasEveryPage(t *testing.T) {
 // TestLinks: what the documents refer to in this repository is there, with the heading.
 func TestLinks(t *testing.T) {
 	links := 0
-	for _, file := range pages(t, "*.md", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md", "bench/*.md", "chaos/*.md", "chaos/*/*.md", "events/schema/*.md") {
+	for _, file := range pages(t, "*.md", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md", "bench/*.md", "chaos/*.md", "chaos/*/*.md", "*/*/README.md", "internal/*/*/README.md") {
 		for _, m := range link.FindAllStringSubmatch(readPage(t, file), -1) {
 			to, heading, _ := strings.Cut(m[1], "#")
 			if strings.Contains(to, "://") {

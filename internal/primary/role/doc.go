@@ -2,7 +2,7 @@
 // over, which servers are read-only, and which nodes confirm its commits. It is pure. The agent calls Role.Step with what it
 // has observed, runs the actions that come back, and passes their results to a later Step.
 //
-// The rules are tables, which docs/internals/protocol.md repeats. A row is met by what has been observed, never by an action having been
+// The rules are tables, which README.md repeats. A row is met by what has been observed, never by an action having been
 // started. The first row that is not met gives the next action and the reason in the status.
 //
 //	takeover.go   what must hold before an elected node serves

@@ -107,13 +107,13 @@ func (s *step) whyNoneWritable() (why, remedy string) {
 	}
 	last := s.View.Served.Node
 	if slices.Contains(s.World.Lost(), last) && HealingHeldUp(s.World.Orders) == "" {
-		if wait := s.awaited([]string{last}); wait.Why != "" {
+		if unread := s.unreadConfirmers([]string{last}); unread != "" {
 			other := "those of these nodes that are down"
-			if wait.Rebuild {
+			if strings.HasPrefix(unread, quorum.AwaitsRebuild) {
 				other = "wait for the rebuild"
 			}
-			return none + ", and " + wait.Why, "start " + last + ", or " + other + "; " +
-				"to continue without them: docs/quorum.md#go-on-without-a-quorum"
+			return none + ", and " + unread, "start " + last + ", or " + other + "; " +
+				"to continue without them: docs/start/quorum.md#go-on-without-a-quorum"
 		}
 	}
 	why = none

@@ -355,14 +355,14 @@ func firstFailure(removed string) error {
 	return nil
 }
 
-func TestProtocolHasEveryCondition(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/internals/protocol.md")
+func TestReadmeHasEveryCondition(t *testing.T) {
+	page, err := os.ReadFile("README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, condition := range role.Conditions() {
 		if !strings.Contains(string(page), "\n| "+condition+" |") {
-			t.Errorf("no table of protocol.md has the row %q", condition)
+			t.Errorf("no table of README.md has the row %q", condition)
 		}
 	}
 }

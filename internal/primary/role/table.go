@@ -7,7 +7,7 @@ import (
 
 // row is one condition of a table.
 type row struct {
-	// holds states the condition in the words of docs/internals/protocol.md.
+	// holds states the condition in the words of README.md.
 	holds string
 	// check returns why the condition is not met, and starts what would meet it. since is when the rows above it were met: older
 	// evidence does not count.

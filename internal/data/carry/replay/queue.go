@@ -81,16 +81,17 @@ func (r *replay) learnInterim(ctx context.Context, f *relation) error {
 // compareFilled schedules a full comparison for the tables that queued DDL in the gap has created or rewritten. The
 // stream lacks the rows that CREATE TABLE AS wrote, and those from before the source published the table. A conversion
 // also converts the rows that other nodes have written after it, and misses those that the target has written before.
-func (r *replay) compareFilled(ctx context.Context) ([]topology.TableName, error) {
+func (r *replay) compareFilled(ctx context.Context) error {
 	if len(r.queuedAt) == 0 || r.gap.Books == nil {
-		return nil, nil
+		return nil
 	}
 	filled, err := schema.FilledAt(ctx, r.gap.Books.Conn, r.queuedAt)
-	filled = slices.DeleteFunc(filled, func(name topology.TableName) bool { return !r.tables[name] })
 	for _, name := range filled {
-		r.whole[name] = true
+		if r.tables[name] {
+			r.whole[name] = true
+		}
 	}
-	return filled, err
+	return err
 }
 
 // awaitsQueued reports whether the target's table still has its logged names because the origin's statement that
