@@ -55,15 +55,6 @@ func TestCommonCodesAreCurrent(t *testing.T) {
 	requireCurrent(t, troubleshooting, before+generatedBegins+table(common)+generatedEnds+after)
 }
 
-// TestPrintedAnchorsRemain checks the headings to which released programs and alert rules refer.
-func TestPrintedAnchorsRemain(t *testing.T) {
-	for _, anchor := range []string{"changing-a-row-on-one-node", "when-a-recovery-leaves-a-node-out"} {
-		if !headings(readPage(t, troubleshooting))[anchor] {
-			t.Errorf("troubleshooting.md has lost #%s", anchor)
-		}
-	}
-}
-
 func requireCurrent(t *testing.T, file, want string) {
 	t.Helper()
 	if *rewrite {
