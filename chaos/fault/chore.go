@@ -40,21 +40,17 @@ func (k Kind) Reshapes() bool { return k == TableRename || k == ColumnRename || 
 // chore is such work in progress.
 type chore struct {
 	*Active
-	world                World
 	app                  Application
 	schema, name, column string
 }
 
 func asChore(do func(*chore, context.Context) error) injection {
-	return func(ctx context.Context, w World, f Fault, a *Active) error {
-		app, ok := w.(Application)
-		if !ok {
-			return Unable("there are no clients", "leave out workload.none")
-		}
-		c := &chore{Active: a, world: w, app: app}
-		c.schema, c.name, c.column = app.Names(f.table())
+	clients := ability[Application]("there are no clients", "leave out workload.none")
+	return having(clients, func(ctx context.Context, app Application, a *Active) error {
+		c := &chore{Active: a, app: app}
+		c.schema, c.name, c.column = app.Names(a.Fault.table())
 		return do(c, ctx)
-	}
+	})
 }
 
 // table returns the table of a chore.
@@ -75,7 +71,7 @@ func (c *chore) attribute() string {
 func (c *chore) rewrite(ctx context.Context) error {
 	to, err := anyNode(ctx, c.world, `select case atttypid when 'bigint'::regtype then 'integer' else 'bigint' end `+c.attribute())
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrMoot, err)
+		return moot(err)
 	}
 	column := `alter ` + identifier(c.column)
 	all := []string{c.alter(column + ` type ` + to)}
@@ -83,15 +79,15 @@ func (c *chore) rewrite(ctx context.Context) error {
 		all = append(all, c.alter(`set (fillfactor = 95), `+column+` set statistics 50`), politely(`reindex table `+c.table()))
 	}
 	c.Rewritten = c.Fault.table()
-	return roll(ctx, c.world, c.Active, fmt.Sprintf("%s.%s became %s", c.name, c.column, to), all...)
+	return c.roll(ctx, fmt.Sprintf("%s.%s became %s", c.name, c.column, to), all...)
 }
 
 func (c *chore) vacuumFull(ctx context.Context) error {
-	return roll(ctx, c.world, c.Active, c.name+" was compacted", `vacuum full `+c.table())
+	return c.roll(ctx, c.name+" was compacted", `vacuum full `+c.table())
 }
 
 func (c *chore) vacuumFreeze(ctx context.Context) error {
-	return roll(ctx, c.world, c.Active, c.name+" was frozen", `vacuum freeze `+c.table())
+	return c.roll(ctx, c.name+" was frozen", `vacuum freeze `+c.table())
 }
 
 func (c *chore) renameTable(ctx context.Context) error {
@@ -119,10 +115,10 @@ func (c *chore) reshape(ctx context.Context, name, column, what, sql string) err
 	patient, cancel := context.WithTimeout(ctx, clientsLimit)
 	defer cancel()
 	if err := c.app.Hold(patient, c.Fault.Node, c.Fault.Peer); err != nil {
-		return fmt.Errorf("%w: %w", ErrMoot, err)
+		return moot(err)
 	}
 	c.name, c.column = name, column
-	return roll(ctx, c.world, c.Active, what, sql)
+	return c.roll(ctx, what, sql)
 }
 
 func (c *chore) load(ctx context.Context) error { return c.bulk(ctx, c.app.Load, "loaded") }
@@ -133,9 +129,5 @@ func (c *chore) bulk(ctx context.Context, do func(context.Context, string) (int,
 	ctx, cancel := context.WithTimeout(ctx, clientsLimit)
 	defer cancel()
 	rows, err := do(ctx, c.Fault.Node)
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrMoot, err) // another fault has the server or the table
-	}
-	c.Proof = fmt.Sprintf("%d rows were %s", rows, done)
-	return nil
+	return c.prove(moot(err), "%d rows were %s", rows, done) // another fault may have the server or the table
 }

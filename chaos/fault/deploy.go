@@ -1,9 +1,6 @@
 package fault
 
-import (
-	"context"
-	"fmt"
-)
+import "context"
 
 // releaser is a World with an application whose releases migrate one node.
 type releaser interface {
@@ -15,19 +12,15 @@ type releaseQueue interface {
 	QueueRelease(node string) error
 }
 
-func deploy(ctx context.Context, w World, f Fault, a *Active) error {
-	if tool, ok := w.(releaseQueue); ok {
-		a.Proof = "the next release is due on " + f.Node
-		return tool.QueueRelease(f.Node)
+func deploy(ctx context.Context, a *Active) error {
+	if tool, ok := a.world.(releaseQueue); ok {
+		a.Proof = "the next release is due on " + a.Node
+		return tool.QueueRelease(a.Node)
 	}
-	app, ok := w.(releaser)
+	app, ok := a.world.(releaser)
 	if !ok {
 		return Unable("there is no application", "add hands_off: true")
 	}
-	what, err := app.Release(ctx, f.Node)
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrMoot, err) // another fault has the server
-	}
-	a.Proof = f.Node + " has committed " + what
-	return nil
+	what, err := app.Release(ctx, a.Node)
+	return a.prove(moot(err), "%s has committed %s", a.Node, what) // another fault may have the server
 }

@@ -2,7 +2,6 @@ package fault
 
 import (
 	"context"
-	"fmt"
 
 	"healer/internal/concurrent/beat"
 )
@@ -29,23 +28,19 @@ type Primary interface {
 }
 
 // failover lets the standby fall behind, and kills its primary. It is promoted when the fault is healed.
-func failover(ctx context.Context, w World, f Fault, a *Active) error {
-	s, err := w.Server(f.Node)
-	if err != nil {
-		return err
-	}
+func failover(ctx context.Context, s Server, a *Active) error {
 	var standby Database
 	primary, ok := s.(Primary)
 	if ok {
 		standby, ok = primary.CutStandby()
 	}
 	if !ok {
-		return Unable(f.Node+" has no standby", "use backup_restore")
+		return Unable(a.Node+" has no standby", "use backup_restore")
 	}
-	if err := f.fallBehind(ctx); err != nil {
-		return err
+	if !beat.Sleep(ctx, a.Fault.Delay) { // the clients write meanwhile
+		return context.Cause(ctx)
 	}
-	written, err := end(ctx, w.SQL(f.Node))
+	written, err := end(ctx, a.db())
 	if err != nil {
 		return err
 	}
@@ -53,18 +48,6 @@ func failover(ctx context.Context, w World, f Fault, a *Active) error {
 	if err := s.Kill(ctx); err != nil {
 		return err
 	}
-	lacks, err := standby.Texts(ctx, `select (`+quote(written)+`::pg_lsn - pg_last_wal_receive_lsn())::text`)
-	if err != nil {
-		return err
-	}
-	a.Proof = fmt.Sprintf("the primary is killed, and its standby lacks %s bytes of WAL", lacks[0])
-	return nil
-}
-
-// fallBehind lets the clients write for the fault's delay.
-func (f Fault) fallBehind(ctx context.Context) error {
-	if !beat.Sleep(ctx, f.Delay) {
-		return context.Cause(ctx)
-	}
-	return nil
+	lacks, err := awaitRow(ctx, standby, `select (`+quote(written)+`::pg_lsn - pg_last_wal_receive_lsn())::text`, "the standby has no position")
+	return a.prove(err, "the primary is killed, and its standby lacks %s bytes of WAL", lacks)
 }

@@ -162,19 +162,14 @@ func (f Fault) Check(nodes []string) []error {
 // checkValues checks the fields without fixed choices.
 func (f Fault) checkValues() []error {
 	var errs []error
-	for _, p := range []struct {
-		name string
-		bad  bool
-		is   any
-	}{
-		{"delay", f.Delay < 0 || f.Delay > time.Minute, f.Delay},
-		{"rate", f.Rate < 0, f.Rate},
-		{"times", f.Times < 0 || f.Times > 100, f.Times},
-	} {
-		if p.bad {
-			limit := map[string]string{"delay": "0s to 1m", "rate": "bytes a second above 0", "times": "1 to 100"}[p.name]
-			errs = append(errs, fmt.Errorf("%s %v: use %s", p.name, p.is, limit))
-		}
+	if f.Delay < 0 || f.Delay > time.Minute {
+		errs = append(errs, fmt.Errorf("delay %s: use 0s to 1m", f.Delay))
+	}
+	if f.Rate < 0 {
+		errs = append(errs, fmt.Errorf("rate %d: use bytes a second above 0", f.Rate))
+	}
+	if f.Times < 0 || f.Times > 100 {
+		errs = append(errs, fmt.Errorf("times %d: use 1 to 100", f.Times))
 	}
 	if f.Kind.Reshapes() && (f.Node == "") != (f.Peer == "") {
 		errs = append(errs, fmt.Errorf("node %q, peer %q: name both, or neither", f.Node, f.Peer))

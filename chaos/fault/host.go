@@ -17,8 +17,8 @@ const databaseSettings = `select setting from pg_db_role_setting, unnest(setconf
 // end. It sets its own session to read write, because the database may be set to read
 // only.
 func setDatabase(settings ...string) injection {
-	return func(ctx context.Context, w World, f Fault, a *Active) error {
-		db := w.SQL(f.Node)
+	return func(ctx context.Context, a *Active) error {
+		db := a.db()
 		alter := func(each func(name, value string) string) string {
 			var sql strings.Builder
 			for _, s := range settings {
@@ -44,16 +44,13 @@ func setDatabase(settings ...string) injection {
 			}))
 		})
 		if err := db.Exec(ctx, alter(func(name, value string) string { return "set " + name + " = " + quote(value) })); err != nil {
-			return fmt.Errorf("%w: %w", ErrMoot, err)
+			return moot(err)
 		}
 		set, err := texts(ctx, db, databaseSettings)
-		if err != nil {
+		if len(set) == 0 {
 			return err
 		}
-		if len(set) > 0 {
-			a.Proof = "the catalog has " + strings.Join(set, ", ")
-		}
-		return nil
+		return a.prove(err, "the catalog has %s", strings.Join(set, ", "))
 	}
 }
 
@@ -65,16 +62,12 @@ func write(ctx context.Context, db Database, sql string) error {
 
 // disableOnError lets a subscription be disabled at the first failure of its worker. At
 // the end it is enabled, as by its administrator.
-func disableOnError(ctx context.Context, w World, f Fault, a *Active) error {
-	db := w.SQL(f.Node)
-	for _, p := range f.others(w.Nodes()) {
-		name := w.Subscription(f.Node, p)
-		was, err := texts(ctx, db, `select subdisableonerr::text from pg_subscription where subname = `+quote(name))
-		if err != nil {
+func disableOnError(ctx context.Context, a *Active) error {
+	db := a.db()
+	for _, name := range a.subscriptions() {
+		reason := fmt.Sprintf("subscription %s of %s does not exist, or has that setting already", name, a.Node)
+		if _, err := some(ctx, db, `select '' from pg_subscription where not subdisableonerr and subname = `+quote(name), reason); err != nil {
 			return err
-		}
-		if len(was) != 1 || was[0] != "false" {
-			return fmt.Errorf("%w: subscription %s of %s does not exist, or has that setting already", ErrMoot, name, f.Node)
 		}
 		a.onHeal(func(ctx context.Context) error {
 			if err := write(ctx, db, `begin read write; alter subscription `+identifier(name)+` set (disable_on_error = false); commit`); err != nil {
@@ -92,31 +85,28 @@ func disableOnError(ctx context.Context, w World, f Fault, a *Active) error {
 
 // subscriptionDrop drops a subscription but not its slot. At the end it is created again,
 // and continues where it was.
-func subscriptionDrop(ctx context.Context, w World, f Fault, a *Active) error {
-	db, name := w.SQL(f.Node), w.Subscription(f.Node, f.Peer)
+func subscriptionDrop(ctx context.Context, a *Active) error {
+	db, name := a.db(), a.world.Subscription(a.Node, a.Fault.Peer)
 	// Its definition, as the statement that creates it again.
-	made, err := texts(ctx, db, `select format('create subscription %I connection %L publication %s with (origin = %s, streaming = off, copy_data = false, create_slot = false, enabled = false, slot_name = %L)',
+	made, err := some(ctx, db, `select format('create subscription %I connection %L publication %s with (origin = %s, streaming = off, copy_data = false, create_slot = false, enabled = false, slot_name = %L)',
 		subname, subconninfo, (select string_agg(quote_ident(p), ', ') from unnest(subpublications) p), suborigin, subslotname)
 		from pg_subscription s where subenabled and subname = `+quote(name)+`
-			and not exists (select from pg_replication_origin o where o.roname like 'healer:fence:%:' || s.oid || ':%')`)
+			and not exists (select from pg_replication_origin o where o.roname like 'healer:fence:%:' || s.oid || ':%')`,
+		fmt.Sprintf("subscription %s of %s does not exist, or is not enabled", name, a.Node))
 	if err != nil {
 		return err
-	}
-	if len(made) != 1 {
-		return fmt.Errorf("%w: subscription %s of %s does not exist, or is not enabled", ErrMoot, name, f.Node)
 	}
 	if err := db.Exec(ctx, `alter subscription `+identifier(name)+` disable`); err != nil {
 		return err
 	}
 	a.onHeal(func(ctx context.Context) error { return db.Exec(ctx, native().toEnable(name)) })
-	progress, err := stopped(ctx, db, name)
+	progress, err := awaitRow(ctx, db, `select coalesce(pg_replication_origin_progress('pg_' || s.oid, true), '0/0')::text from pg_subscription s
+		where subname = `+quote(name)+` and not exists (select from pg_stat_subscription t where t.subid = s.oid and t.pid is not null)`,
+		"the worker of subscription "+name+" still runs")
 	if err != nil {
 		return err
 	}
-	if err := db.Exec(ctx, `alter subscription `+identifier(name)+` set (slot_name = none)`); err != nil {
-		return err
-	}
-	if err := db.Exec(ctx, `drop subscription `+identifier(name)); err != nil {
+	if err := execAll(ctx, db, `alter subscription `+identifier(name)+` set (slot_name = none)`, `drop subscription `+identifier(name)); err != nil {
 		return err
 	}
 	a.undo = a.undo[:len(a.undo)-1]
@@ -130,21 +120,4 @@ func subscriptionDrop(ctx context.Context, w World, f Fault, a *Active) error {
 	})
 	a.Proof = "the catalog has no subscription " + name
 	return nil
-}
-
-// stopped waits until a disabled subscription has no worker, and returns its progress.
-func stopped(ctx context.Context, db Database, name string) (string, error) {
-	var at []string
-	err := await(ctx, func() (err error) {
-		at, err = db.Texts(ctx, `select coalesce(pg_replication_origin_progress('pg_' || s.oid, true), '0/0')::text from pg_subscription s
-			where subname = `+quote(name)+` and not exists (select from pg_stat_subscription t where t.subid = s.oid and t.pid is not null)`)
-		if err == nil && len(at) != 1 {
-			err = fmt.Errorf("the worker of subscription %s still runs", name)
-		}
-		return err
-	})
-	if err != nil {
-		return "", err
-	}
-	return at[0], nil
 }

@@ -1,11 +1,13 @@
 package fault
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -19,50 +21,49 @@ func (f Fault) others(nodes []string) []string {
 	if f.Peer != "" {
 		return []string{f.Peer}
 	}
-	var out []string
-	for _, n := range nodes {
-		if n != f.Node {
-			out = append(out, n)
-		}
-	}
-	return out
+	return slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == f.Node })
 }
 
-func (f Fault) wires(w World) ([]Wire, error) {
-	if door, ok := w.Door(f.Node, f.Link); ok {
+func wiresOf(a *Active) ([]Wire, error) {
+	if door, ok := a.world.Door(a.Node, a.Fault.Link); ok {
 		return []Wire{door}, nil
 	}
 	var all []Wire
-	for _, p := range f.others(w.Nodes()) {
-		ws, err := w.Wires(f.Link, f.Node, p)
+	for _, p := range a.peers() {
+		ws, err := a.world.Wires(a.Fault.Link, a.Node, p)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, ws...)
 	}
 	if len(all) == 0 {
-		return nil, fmt.Errorf("there is no link of %s", f.Node)
+		return nil, fmt.Errorf("there is no link of %s", a.Node)
 	}
 	return all, nil
 }
 
 // bendWires applies the Bend to every wire of the fault.
-func bendWires(b Bend) injection {
-	return func(ctx context.Context, w World, f Fault, a *Active) error {
-		wires, err := f.wires(w)
-		if err != nil {
-			return err
+// routesOf gets the routes between the NATS server of the fault's node and the others; without a node, all of them.
+func routesOf(a *Active) (all []Wire, _ error) {
+	nodes := a.world.Nodes()
+	for i, n := range nodes {
+		for _, p := range nodes[i+1:] {
+			if !slices.Contains([]string{"", n, p}, a.Fault.Node) {
+				continue
+			}
+			wires, err := a.world.Wires(NATS, n, p)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, wires...)
 		}
-		b := b
-		b.Delay, b.Rate = f.Delay, f.Rate
-		if f.Way != "" {
-			b.Cut = f.Way
-		}
-		return bendAll(ctx, wires, b, a)
 	}
+	return all, nil
 }
 
-func bendAll(ctx context.Context, wires []Wire, b Bend, a *Active) error {
+// bend applies the Bend, with the parameters of the fault, to every wire.
+func (b Bend) bend(ctx context.Context, wires []Wire, a *Active) error {
+	b.Delay, b.Rate, b.Cut = a.Fault.Delay, a.Fault.Rate, cmp.Or(a.Fault.Way, b.Cut)
 	for _, wire := range wires {
 		undo, err := wire.Bend(b)
 		if err != nil {
@@ -72,7 +73,7 @@ func bendAll(ctx context.Context, wires []Wire, b Bend, a *Active) error {
 	}
 	// Only one wire is probed: all use the same code, and a probe takes as long as the
 	// fault makes it.
-	proof, err := prove(ctx, wires[0], b)
+	proof, err := probe(ctx, wires[0], b)
 	if err != nil {
 		return fmt.Errorf("%s: %w", wires[0].Name(), err)
 	}
@@ -83,33 +84,27 @@ func bendAll(ctx context.Context, wires []Wire, b Bend, a *Active) error {
 // probeBytes is the minimum size of a probe and its answer.
 const probeBytes = 9
 
-// prove probes the wire and checks that the fault shows.
-func prove(ctx context.Context, wire Wire, b Bend) (string, error) {
+// probe checks that the fault shows on the wire.
+func probe(ctx context.Context, wire Wire, b Bend) (string, error) {
+	if b.Refuse {
+		return "the connection is refused", refuses(ctx, wire)
+	}
 	slow := 2 * b.Delay
 	if b.Rate > 0 {
 		slow += time.Duration(probeBytes) * time.Second / time.Duration(b.Rate)
 	}
-	if slow > 0 {
-		took, err := wire.Probe(ctx, slow+cutProbe)
-		if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF) {
-			return "", fmt.Errorf("%w: %w", ErrMoot, err)
-		}
-		if took < slow {
-			return "", fmt.Errorf("the link was not slowed down: a probe took %s instead of %s: %w", took, slow, err)
-		}
-		return fmt.Sprintf("a sign of life took %s", took.Round(time.Millisecond)), nil
-	}
-	if b.Refuse {
-		return "the connection is refused", refuses(ctx, wire)
-	}
-	took, err := wire.Probe(ctx, cutProbe)
+	took, err := wire.Probe(ctx, slow+cutProbe)
 	switch {
+	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET), errors.Is(err, io.EOF):
+		return "", moot(err)
+	case took < slow:
+		return "", fmt.Errorf("the link was not slowed down: a probe took %s instead of %s: %w", took, slow, err)
+	case slow > 0:
+		return fmt.Sprintf("a sign of life took %s", took.Round(time.Millisecond)), nil
 	case err == nil:
-		return "", fmt.Errorf("the link was not cut: a probe was answered after %s: %w", took, err)
+		return "", fmt.Errorf("the link was not cut: a probe was answered after %s", took)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return "no sign of life", nil
-	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET), errors.Is(err, io.EOF):
-		return "", fmt.Errorf("%w: %w", ErrMoot, err)
 	}
 	return "", err
 }
@@ -129,11 +124,7 @@ func refuses(ctx context.Context, wire Wire) error {
 	})
 }
 
-func linkReset(_ context.Context, w World, f Fault, a *Active) error {
-	wires, err := f.wires(w)
-	if err != nil {
-		return err
-	}
+func linkReset(_ context.Context, wires []Wire, a *Active) error {
 	reset := 0
 	for _, wire := range wires {
 		n, err := wire.Reset()
@@ -149,40 +140,12 @@ func linkReset(_ context.Context, w World, f Fault, a *Active) error {
 	return nil
 }
 
-func natsServerLoss(ctx context.Context, w World, f Fault, a *Active) error {
-	f.Link = NATS
-	wires, err := f.wires(w)
+// diskFull has the server started again, because one that could not write its log has stopped.
+func diskFull(_ context.Context, _ Server, a *Active) error {
+	d, err := a.world.Disk(a.Node)
 	if err != nil {
 		return err
 	}
-	return bendAll(ctx, wires, Bend{Cut: Both}, a)
-}
-
-func natsGone(ctx context.Context, w World, _ Fault, a *Active) error {
-	nodes := w.Nodes()
-	var all []Wire
-	for i, n := range nodes {
-		for _, p := range nodes[i+1:] {
-			wires, err := w.Wires(NATS, n, p)
-			if err != nil {
-				return err
-			}
-			all = append(all, wires...)
-		}
-	}
-	return bendAll(ctx, all, Bend{Cut: Both}, a)
-}
-
-func diskFull(_ context.Context, w World, f Fault, a *Active) error {
-	d, err := w.Disk(f.Node)
-	if err != nil {
-		return err
-	}
-	s, err := w.Server(f.Node)
-	if err != nil {
-		return err
-	}
-	a.onHeal(up(s)) // a server that could not write its log has stopped
 	free, err := d.Fill()
 	if free != nil {
 		a.onHeal(func(context.Context) error { return free() })

@@ -2,7 +2,6 @@ package fault
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"healer/internal/concurrent/beat"
@@ -16,58 +15,26 @@ type fronted interface {
 	Resume(ctx context.Context, node string) error
 }
 
-func frontOf(w World) (fronted, error) {
-	front, ok := w.(fronted)
-	if !ok {
-		return nil, Unable("no clients follow the primary", "add primary: true")
-	}
-	return front, nil
-}
-
 // A switchover that is refused is ordered again, so that a node which has just returned gets the role at the
 // first moment at which Healer allows it.
 const insistFor, insistEvery = 3 * time.Second, 100 * time.Millisecond
 
-func switchover(ctx context.Context, w World, f Fault, a *Active) error {
-	front, err := frontOf(w)
-	if err != nil {
-		return err
-	}
+func switchover(ctx context.Context, front fronted, a *Active) error {
 	for begin := time.Now(); ; beat.Sleep(ctx, insistEvery) {
-		primary, paused, err := front.Switchover(ctx, f.Node, f.Peer)
-		if err == nil {
-			a.Proof = fmt.Sprintf("%s is the primary; there was none for %s", primary, paused.Round(time.Millisecond))
-			return nil
-		}
-		if time.Since(begin) > insistFor {
-			return fmt.Errorf("%w: %w", ErrMoot, err)
+		primary, paused, err := front.Switchover(ctx, a.Node, a.Fault.Peer)
+		if err == nil || time.Since(begin) > insistFor {
+			return a.prove(moot(err), "%s is the primary; there was none for %s", primary, paused.Round(time.Millisecond))
 		}
 	}
 }
 
-func haproxyReload(ctx context.Context, w World, _ Fault, a *Active) error {
-	front, err := frontOf(w)
-	if err != nil {
-		return err
-	}
-	if err := front.ReloadHAProxy(ctx); err != nil {
-		return err
-	}
-	a.Proof = "its master has started a new worker"
-	return nil
+func haproxyReload(ctx context.Context, front fronted, a *Active) error {
+	return a.prove(front.ReloadHAProxy(ctx), "its master has started a new worker")
 }
 
-func pauseHealing(ctx context.Context, w World, f Fault, a *Active) error {
-	front, err := frontOf(w)
-	if err != nil {
-		return err
-	}
+func pauseHealing(ctx context.Context, front fronted, a *Active) error {
 	a.onHeal(func(ctx context.Context) error {
-		return await(ctx, func() error { return front.Resume(ctx, f.Node) })
+		return await(ctx, func() error { return front.Resume(ctx, a.Node) })
 	})
-	if err := front.Pause(ctx, f.Node); err != nil {
-		return err
-	}
-	a.Proof = "an agent has accepted the order"
-	return nil
+	return a.prove(front.Pause(ctx, a.Node), "an agent has accepted the order")
 }

@@ -16,8 +16,8 @@ const nodeLimit = 2 * time.Second
 
 // roll runs statements on one node after the other, each in a transaction of its own, as a migration
 // tool does. A node that fails gets them when the fault is healed, so they must bear repeating.
-func roll(ctx context.Context, w World, a *Active, what string, statements ...string) error {
-	left := slices.Clone(w.Nodes())
+func (a *Active) roll(ctx context.Context, what string, statements ...string) error {
+	left := slices.Clone(a.world.Nodes())
 	rand.Shuffle(len(left), func(i, j int) { left[i], left[j] = left[j], left[i] }) //nolint:gosec // dice
 	round := func(ctx context.Context, delay time.Duration) error {
 		var errs []error
@@ -25,7 +25,9 @@ func roll(ctx context.Context, w World, a *Active, what string, statements ...st
 			if len(errs) > 0 {
 				beat.Sleep(ctx, delay)
 			}
-			err := execAll(ctx, w.SQL(n), statements)
+			ctx, cancel := context.WithTimeout(ctx, nodeLimit)
+			defer cancel()
+			err := execAll(ctx, a.world.SQL(n), statements...)
 			errs = append(errs, err)
 			return err == nil
 		})
@@ -34,7 +36,7 @@ func roll(ctx context.Context, w World, a *Active, what string, statements ...st
 	a.onHeal(func(ctx context.Context) error { return await(ctx, func() error { return round(ctx, 0) }) })
 	order := fmt.Sprint(left)
 	err := round(ctx, a.Fault.Delay)
-	if len(left) == len(w.Nodes()) {
+	if len(left) == len(a.world.Nodes()) {
 		return fmt.Errorf("%w: no node accepted it: %w", ErrMoot, err)
 	}
 	a.Proof = what + " on " + order
@@ -44,9 +46,7 @@ func roll(ctx context.Context, w World, a *Active, what string, statements ...st
 	return nil
 }
 
-func execAll(ctx context.Context, db Database, statements []string) error {
-	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
-	defer cancel()
+func execAll(ctx context.Context, db Database, statements ...string) error {
 	for _, sql := range statements {
 		if err := db.Exec(ctx, sql); err != nil {
 			return err

@@ -7,112 +7,75 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"healer/internal/concurrent/beat"
 )
 
-// up starts the server, and retries until ctx ends: right after a crash there may be
-// processes of the last run.
-func up(s Server) func(context.Context) error {
-	return func(ctx context.Context) error {
+func serverOf(a *Active) (Server, error) { return a.world.Server(a.Fault.Node) }
+
+// mortalServer gets a server that the fault may end. It is started again when that is healed.
+func mortalServer(a *Active) (Server, error) {
+	s, err := serverOf(a)
+	if err != nil {
+		return nil, err
+	}
+	a.onHeal(func(ctx context.Context) error {
 		if s.Running() {
 			return nil
 		}
 		return s.Start(ctx)
-	}
+	})
+	return s, nil
 }
 
-func serverKill(ctx context.Context, w World, f Fault, a *Active) error {
-	s, err := w.Server(f.Node)
-	if err != nil {
-		return err
+// gone returns the error of ending a server or an agent, or one if it is still running.
+func gone(ending error, process interface{ Running() bool }, what string) error {
+	if ending == nil && process.Running() {
+		return fmt.Errorf("the node's %s is still running", what)
 	}
-	a.onHeal(up(s))
-	if err := s.Kill(ctx); err != nil {
-		return err
-	}
-	return down(s, a)
+	return ending
 }
 
-func down(s Server, a *Active) error {
-	if s.Running() {
-		return errors.New("the node's server is still running")
-	}
-	a.Proof = "no process of the server is left"
-	return nil
+func serverKill(ctx context.Context, s Server, a *Active) error {
+	return a.prove(gone(s.Kill(ctx), s, "server"), "no process of the server is left")
 }
 
-func postmasterKill(ctx context.Context, w World, f Fault, a *Active) error {
-	s, err := w.Server(f.Node)
-	if err != nil {
-		return err
-	}
-	a.onHeal(up(s))
-	if err := s.KillPostmaster(ctx); err != nil {
-		return err
-	}
-	a.Proof = "the postmaster is reaped"
-	return nil
+func postmasterKill(ctx context.Context, s Server, a *Active) error {
+	return a.prove(s.KillPostmaster(ctx), "the postmaster is reaped")
 }
 
-func serverStop(ctx context.Context, w World, f Fault, a *Active) error {
-	s, err := w.Server(f.Node)
-	if err != nil {
-		return err
-	}
-	a.onHeal(up(s))
-	mode := cmp.Or(f.Mode, "fast")
-	if err := s.Stop(ctx, mode); err != nil {
-		return err
-	}
-	return down(s, a)
+func serverStop(ctx context.Context, s Server, a *Active) error {
+	err := s.Stop(ctx, cmp.Or(a.Fault.Mode, "fast"))
+	return a.prove(gone(err, s, "server"), "no process of the server is left")
 }
 
-func serverFreeze(ctx context.Context, w World, f Fault, a *Active) error {
-	s, err := w.Server(f.Node)
-	if err != nil {
-		return err
-	}
+func serverFreeze(ctx context.Context, s Server, a *Active) error {
 	a.onHeal(func(context.Context) error { s.Thaw(); return nil })
-	if err := s.Freeze(ctx); err != nil { // it returns when all have stopped
-		return err
-	}
-	a.Proof = "all of its processes are stopped"
-	return nil
+	return a.prove(s.Freeze(ctx), "all of its processes are stopped") // it returns when all have stopped
 }
 
 // reloadLimit is how long a server may take to answer, before it counts as stalled.
 const reloadLimit = 2 * time.Second
 
-func serverReload(ctx context.Context, w World, f Fault, a *Active) error {
+func serverReload(ctx context.Context, a *Active) error {
 	ctx, cancel := context.WithTimeout(ctx, reloadLimit)
 	defer cancel()
-	if err := w.SQL(f.Node).Exec(ctx, `select pg_reload_conf()`); err != nil {
-		return fmt.Errorf("%w: %w", ErrMoot, err)
-	}
-	a.Proof = "the postmaster is signalled"
-	return nil
+	err := a.db().Exec(ctx, `select pg_reload_conf()`)
+	return a.prove(moot(err), "the postmaster is signalled")
 }
 
 // crashTries limits how often the server is restarted to crash it during its crash
 // recovery, which may take only a few milliseconds.
 const crashTries = 20
 
-func recoveryCrash(ctx context.Context, w World, f Fault, a *Active) error {
-	s, err := w.Server(f.Node)
-	if err != nil {
-		return err
-	}
-	a.onHeal(up(s))
+func recoveryCrash(ctx context.Context, s Server, a *Active) error {
 	for try := range crashTries {
 		if err := s.Kill(ctx); err != nil {
 			return err
 		}
 		met, err := crashOnce(ctx, s)
-		if err != nil {
-			return err
-		}
-		if met {
-			a.Proof = fmt.Sprintf("killed in the recovery of start %d", try+1)
-			return nil
+		if met || err != nil {
+			return a.prove(err, "killed in the recovery of start %d", try+1)
 		}
 	}
 	return fmt.Errorf("none of %d crash recoveries took long enough to be interrupted", crashTries)
@@ -149,13 +112,8 @@ func crashOnce(ctx context.Context, s Server) (bool, error) {
 // storm is how often a storm restarts a server if the fault does not say it.
 const storm = 3
 
-func restartStorm(ctx context.Context, w World, f Fault, a *Active) error {
-	s, err := w.Server(f.Node)
-	if err != nil {
-		return err
-	}
-	a.onHeal(up(s))
-	times := cmp.Or(f.Times, storm)
+func restartStorm(ctx context.Context, s Server, a *Active) error {
+	times := cmp.Or(a.Fault.Times, storm)
 	for range times {
 		if err := s.Stop(ctx, "immediate"); err != nil {
 			return err
@@ -169,45 +127,30 @@ func restartStorm(ctx context.Context, w World, f Fault, a *Active) error {
 }
 
 // nodeKill kills server and agent at the same time.
-func nodeKill(ctx context.Context, w World, f Fault, a *Active) error {
-	s, err := w.Server(f.Node)
+func nodeKill(ctx context.Context, a *Active) error {
+	g, err := mortalAgent(a)
 	if err != nil {
 		return err
 	}
-	g, err := w.Agent(f.Node)
+	s, err := mortalServer(a)
 	if err != nil {
 		return err
 	}
-	a.onHeal(func(context.Context) error { return start(g) })
-	a.onHeal(up(s))
 	var both sync.WaitGroup
 	both.Go(g.Kill)
-	err = s.Kill(ctx)
+	err = gone(s.Kill(ctx), s, "server")
 	both.Wait()
-	if err != nil {
-		return err
-	}
-	if g.Running() {
-		return errors.New("the node's agent is still running")
-	}
-	err = down(s, a)
-	a.Proof = "no process of server and agent is left"
-	return err
+	return a.prove(gone(err, g, "agent"), "no process of server and agent is left")
 }
 
 // backupRestore copies the node's data like a snapshot of its disk, waits until others
 // have received later changes, and restores the copy. The node is started again when the
 // fault is healed.
-func backupRestore(ctx context.Context, w World, f Fault, a *Active) error {
-	s, err := w.Server(f.Node)
-	if err != nil {
-		return err
-	}
-	a.onHeal(up(s))
+func backupRestore(ctx context.Context, s Server, a *Active) error {
 	if err := snapshot(ctx, s); err != nil {
 		return err
 	}
-	db := w.SQL(f.Node)
+	db := a.db()
 	subs, err := subscriptionsOf(ctx, db)
 	if err != nil {
 		return err
@@ -225,21 +168,17 @@ func backupRestore(ctx context.Context, w World, f Fault, a *Active) error {
 	if err != nil {
 		return err
 	}
-	if err := f.fallBehind(ctx); err != nil {
-		return err
+	if !beat.Sleep(ctx, a.Fault.Delay) { // the clients write meanwhile
+		return context.Cause(ctx)
 	}
 	var peer string
-	if err := await(ctx, func() (err error) { peer, err = f.applied(ctx, w, subs, began); return err }); err != nil {
+	if err := await(ctx, func() (err error) { peer, err = a.applied(ctx, subs, began); return err }); err != nil {
 		return err
 	}
 	if err := s.Kill(ctx); err != nil {
 		return err
 	}
-	if err := s.Restore("backup"); err != nil {
-		return err
-	}
-	a.Proof = fmt.Sprintf("its data ends before %s, and %s has applied what it committed behind %s", copied, peer, began)
-	return nil
+	return a.prove(s.Restore("backup"), "its data ends before %s, and %s has applied what it committed behind %s", copied, peer, began)
 }
 
 // growth is by how many bytes, at least, a node's log is longer than that of its copy.
@@ -255,22 +194,15 @@ func snapshot(ctx context.Context, s Server) error {
 }
 
 func end(ctx context.Context, db Database) (string, error) {
-	at, err := db.Texts(ctx, `select pg_current_wal_insert_lsn()::text`)
-	if err == nil && len(at) != 1 {
-		err = errors.New("cannot read the server's current WAL position")
-	}
-	if err != nil {
-		return "", err
-	}
-	return at[0], nil
+	return awaitRow(ctx, db, `select pg_current_wal_insert_lsn()::text`, "cannot read the server's current WAL position")
 }
 
 // applied returns another node that has applied a transaction which the fault's node
 // committed after an LSN.
-func (f Fault) applied(ctx context.Context, w World, subs subscriptions, since string) (string, error) {
-	errs := []error{fmt.Errorf("no node has applied anything that %s committed after %s: clients must write there", f.Node, since)}
-	for _, p := range f.others(w.Nodes()) {
-		found, err := w.SQL(p).Texts(ctx, fmt.Sprintf(subs.applied, quote(w.Subscription(p, f.Node)), quote(since)))
+func (a *Active) applied(ctx context.Context, subs subscriptions, since string) (string, error) {
+	errs := []error{fmt.Errorf("no node has applied anything that %s committed after %s: clients must write there", a.Node, since)}
+	for _, p := range a.peers() {
+		found, err := a.world.SQL(p).Texts(ctx, fmt.Sprintf(subs.applied, quote(a.world.Subscription(p, a.Node)), quote(since)))
 		if err == nil && len(found) > 0 {
 			return p, nil
 		}

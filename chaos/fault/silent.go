@@ -20,9 +20,9 @@ func DriftSchema() []string {
 
 // silentWrite updates a row, deletes one and inserts one in a transaction that the mesh does not send,
 // because it has a replication origin of nobody.
-func silentWrite(ctx context.Context, w World, f Fault, a *Active) error {
+func silentWrite(ctx context.Context, a *Active) error {
 	const stranger = `'chaos_stranger'`
-	on := w.SQL(f.Node)
+	on := a.db()
 	// Rows that no earlier fault has chosen; the one that is inserted has the negative key of the first.
 	keys, err := on.Texts(ctx, `select id::text from `+Drift+` t where v = '' and not exists (select from `+Drift+` n where n.id = -t.id) order by random() limit 2`)
 	if err == nil {
@@ -30,7 +30,7 @@ func silentWrite(ctx context.Context, w World, f Fault, a *Active) error {
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w: %w", ErrMoot, err) // another fault has the server
+		return moot(err) // another fault has the server
 	case len(keys) < 2:
 		return fmt.Errorf("%s has no rows left", Drift)
 	}
@@ -42,15 +42,12 @@ func silentWrite(ctx context.Context, w World, f Fault, a *Active) error {
 		`commit`, `select pg_replication_origin_session_reset()`,
 	}, "; "))
 	if err != nil { // the transaction may have committed all the same
-		var there []string
-		if unread := await(ctx, func() (err error) {
-			there, err = on.Texts(ctx, `select v from `+Drift+` where id = -`+keys[0])
-			return err
-		}); unread != nil {
+		there, unread := awaitRow(ctx, on, `select count(*)::text from `+Drift+` where id = -`+keys[0], "no answer")
+		if unread != nil {
 			return errors.Join(err, unread)
 		}
-		if len(there) == 0 {
-			return fmt.Errorf("%w: %w", ErrMoot, err)
+		if there == "0" {
+			return moot(err)
 		}
 	}
 	for _, key := range []string{keys[0], keys[1], "-" + keys[0]} {

@@ -2,6 +2,7 @@ package fault
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -9,53 +10,47 @@ import (
 	"time"
 )
 
-// pids returns the processes that a fault affects, as PostgreSQL reports them.
-func (f Fault) pids(ctx context.Context, w World) ([]int, error) {
+// pid returns the process that a fault affects, as PostgreSQL reports it.
+func (a *Active) pid(ctx context.Context) (int, error) {
 	where := ""
-	switch f.Process {
+	switch a.Fault.Process {
 	case Backend:
-		where = `backend_type = 'client backend' and pid <> pg_backend_pid() and application_name not like 'healer%' limit 1`
+		where = `backend_type = 'client backend' and pid <> pg_backend_pid() and application_name not like 'healer%'`
 	case Walsender:
-		where = `backend_type = 'walsender' and pid in (select active_pid from pg_replication_slots where slot_name in (` +
-			f.ofPeers(w, func(p string) string { return w.Slot(f.Node, p, false) }) + `)) limit 1`
+		where = `backend_type = 'walsender' and pid in (select active_pid from pg_replication_slots where slot_name in (` + list(a.slots(false)) + `))`
 	case ApplyWorker:
-		subs, err := subscriptionsOf(ctx, w.SQL(f.Node))
+		subs, err := subscriptionsOf(ctx, a.db())
 		if err != nil {
-			return nil, err
+			return 0, err
 		}
-		where = `pid in (` + fmt.Sprintf(subs.workers, f.ofPeers(w, func(p string) string { return w.Subscription(f.Node, p) })) + `) limit 1`
+		where = `pid in (` + fmt.Sprintf(subs.workers, list(a.subscriptions())) + `)`
 	}
-	var out []int
-	err := await(ctx, func() error {
-		texts, err := w.SQL(f.Node).Texts(ctx, `select pid::text from pg_stat_activity where `+where)
-		if err != nil {
-			return err
-		}
-		for _, t := range texts {
-			pid, err := strconv.Atoi(t)
-			if err != nil {
-				return err
-			}
-			out = append(out, pid)
-		}
-		if len(out) == 0 {
-			return fmt.Errorf("%s has no %s", f.Node, f.Process)
-		}
-		return nil
-	})
+	pid, err := awaitRow(ctx, a.db(), `select pid::text from pg_stat_activity where `+where, fmt.Sprintf("%s has no %s", a.Node, a.Fault.Process))
 	if err != nil {
-		err = fmt.Errorf("%w: %w", ErrMoot, err)
+		return 0, moot(err)
 	}
-	return out, err
+	return strconv.Atoi(pid)
 }
 
-// ofPeers returns a list of SQL literals with a name for each peer.
-func (f Fault) ofPeers(w World, name func(peer string) string) string {
-	var quoted []string
-	for _, p := range f.others(w.Nodes()) {
-		quoted = append(quoted, quote(name(p)))
+// slots returns the names of those that the node has for the peers.
+func (a *Active) slots(recovery bool) (names []string) {
+	for _, p := range a.peers() {
+		names = append(names, a.world.Slot(a.Node, p, recovery))
 	}
-	return strings.Join(quoted, ", ")
+	return names
+}
+
+// subscriptions returns the names of those with which it reads from them.
+func (a *Active) subscriptions() (names []string) {
+	for _, p := range a.peers() {
+		names = append(names, a.world.Subscription(a.Node, p))
+	}
+	return names
+}
+
+// list returns names as a query, for IN.
+func list(names []string) string {
+	return `select string_to_table(` + quote(strings.Join(names, ",")) + `, ',')`
 }
 
 func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
@@ -65,118 +60,82 @@ func identifier(s string) string { return `"` + strings.ReplaceAll(s, `"`, `""`)
 // findLimit limits the search for a process: the next one may not have started yet.
 const findLimit = 3 * time.Second
 
-func (f Fault) signal(ctx context.Context, w World, s syscall.Signal) ([]int, error) {
-	server, err := w.Server(f.Node)
-	if err != nil {
-		return nil, err
-	}
+func (a *Active) signal(ctx context.Context, server Server, s syscall.Signal) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, findLimit)
 	defer cancel()
-	pids, err := f.pids(ctx, w)
+	pid, err := a.pid(ctx)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	for _, pid := range pids {
-		if err := server.Signal(pid, s); err != nil {
-			return pids, fmt.Errorf("%w: %w", ErrMoot, err) // it has ended since, as that of a stopped link does at once
-		}
-	}
-	return pids, nil
+	return pid, moot(server.Signal(pid, s)) // it may have ended since, as that of a stopped link does at once
 }
 
-func processKill(ctx context.Context, w World, f Fault, a *Active) error {
-	s, err := w.Server(f.Node)
+func processKill(ctx context.Context, s Server, a *Active) error {
+	pid, err := a.signal(ctx, s, syscall.SIGKILL)
 	if err != nil {
 		return err
 	}
-	a.onHeal(up(s))
-	pids, err := f.signal(ctx, w, syscall.SIGKILL)
-	if err != nil {
-		return err
-	}
-	for _, pid := range pids {
-		if err := await(ctx, func() error {
-			if err := s.Signal(pid, 0); err == nil {
-				return fmt.Errorf("process %d still exists", pid)
-			}
-			return nil
-		}); err != nil {
-			return err
+	err = await(ctx, func() error {
+		if s.Signal(pid, 0) == nil {
+			return fmt.Errorf("process %d still exists", pid)
 		}
-	}
-	a.Proof = fmt.Sprintf("process %d is gone", pids[0])
-	return nil
+		return nil
+	})
+	return a.prove(err, "process %d is gone", pid)
 }
 
-func processFreeze(ctx context.Context, w World, f Fault, a *Active) error {
-	s, err := w.Server(f.Node)
+func processFreeze(ctx context.Context, s Server, a *Active) error {
+	pid, err := a.signal(ctx, s, syscall.SIGSTOP)
 	if err != nil {
 		return err
 	}
-	pids, err := f.signal(ctx, w, syscall.SIGSTOP)
 	a.onHeal(func(context.Context) error {
-		for _, pid := range pids {
-			_ = s.Signal(pid, syscall.SIGCONT) // it may be gone
+		_ = s.Signal(pid, syscall.SIGCONT) // it may be gone
+		return nil
+	})
+	err = await(ctx, func() error { // it stops when it runs next
+		if !s.Stopped(pid) {
+			return fmt.Errorf("process %d still runs", pid)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	for _, pid := range pids {
-		// It stops when it runs next.
-		if err := await(ctx, func() error {
-			if !s.Stopped(pid) {
-				return fmt.Errorf("process %d still runs", pid)
-			}
-			return nil
-		}); err != nil {
-			return err
-		}
-		if err := s.Signal(pid, 0); err != nil {
-			return fmt.Errorf("%w: %w", ErrMoot, err) // it has ended instead of stopping
-		}
-	}
-	a.Proof = fmt.Sprintf("process %d is stopped", pids[0])
-	return nil
+	return a.prove(moot(s.Signal(pid, 0)), "process %d is stopped", pid) // it may have ended instead
 }
 
-func backendsTerminate(ctx context.Context, w World, f Fault, a *Active) error {
-	ended, err := texts(ctx, w.SQL(f.Node), `with s as materialized (select pid from pg_stat_activity
+func backendsTerminate(ctx context.Context, a *Active) error {
+	ended, err := some(ctx, a.db(), `with s as materialized (select pid from pg_stat_activity
 			where backend_type = 'client backend' and pid <> pg_backend_pid() and datname = current_database())
-		select pid::text from s where pg_terminate_backend(pid)`)
-	if err != nil {
-		return err
-	}
-	if len(ended) == 0 {
-		return fmt.Errorf("%w: there was no session to end", ErrMoot)
-	}
-	a.Proof = fmt.Sprintf("%d sessions were ended", len(ended))
-	return nil
+		select pid::text from s where pg_terminate_backend(pid)`, "there was no session to end")
+	return a.prove(err, "%d sessions were ended", len(ended))
 }
 
 // texts queries until the server answers, for as long as a crash recovery may take.
 func texts(ctx context.Context, db Database, sql string) (got []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, findLimit)
 	defer cancel()
-	if err := await(ctx, func() error { got, err = db.Texts(ctx, sql); return err }); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrMoot, err)
+	err = await(ctx, func() error { got, err = db.Texts(ctx, sql); return err })
+	return got, moot(err)
+}
+
+// some is texts for a query that has rows unless the fault is moot, for that reason.
+func some(ctx context.Context, db Database, sql, reason string) ([]string, error) {
+	got, err := texts(ctx, db, sql)
+	if err == nil && len(got) == 0 {
+		err = moot(errors.New(reason))
 	}
-	return got, nil
+	return got, err
 }
 
 // slotDrop drops a slot, and ends the session that uses it.
-func slotDrop(ctx context.Context, w World, f Fault, a *Active) error {
-	var names []string
-	switch f.Slot {
-	case "recovery", "mesh":
-		for _, p := range f.others(w.Nodes()) {
-			names = append(names, quote(w.Slot(f.Node, p, f.Slot == "recovery")))
-		}
-	default:
-		names = append(names, quote(f.Slot))
+func slotDrop(ctx context.Context, a *Active) error {
+	names := []string{a.Fault.Slot}
+	if a.Fault.Slot == "recovery" || a.Fault.Slot == "mesh" {
+		names = a.slots(a.Fault.Slot == "recovery")
 	}
-	db, in := w.SQL(f.Node), `slot_name in (`+strings.Join(names, ", ")+`)`
+	db, in := a.db(), `slot_name in (`+list(names)+`)`
 	dropped := 0
 	err := await(ctx, func() error {
 		if err := db.Exec(ctx, `select pg_terminate_backend(active_pid) from pg_replication_slots where active and `+in); err != nil {
@@ -192,33 +151,23 @@ func slotDrop(ctx context.Context, w World, f Fault, a *Active) error {
 		}
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	a.Proof = fmt.Sprintf("%d slots were there and are dropped", dropped)
-	return nil
+	return a.prove(err, "%d slots were there and are dropped", dropped)
 }
 
-func subscriptionDisable(ctx context.Context, w World, f Fault, a *Active) error {
-	names := []string{f.Subscription}
-	if f.Subscription == "" {
-		names = nil
-		for _, p := range f.others(w.Nodes()) {
-			names = append(names, w.Subscription(f.Node, p))
-		}
+func subscriptionDisable(ctx context.Context, a *Active) error {
+	names := []string{a.Fault.Subscription}
+	if a.Fault.Subscription == "" {
+		names = a.subscriptions()
 	}
-	db := w.SQL(f.Node)
+	db := a.db()
 	subs, err := subscriptionsOf(ctx, db)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		was, err := texts(ctx, db, fmt.Sprintf(subs.enabled, quote(name)))
-		if err != nil {
+		reason := fmt.Sprintf("subscription %s of %s does not exist or is not enabled", name, a.Node)
+		if _, err := some(ctx, db, fmt.Sprintf(subs.enabled, quote(name)), reason); err != nil {
 			return err
-		}
-		if len(was) != 1 || was[0] != "true" {
-			return fmt.Errorf("%w: subscription %s of %s does not exist or is not enabled", ErrMoot, name, f.Node)
 		}
 		a.onHeal(func(ctx context.Context) error { return db.Exec(ctx, subs.toEnable(name)) })
 		if err := db.Exec(ctx, subs.toDisable(name)); err != nil {

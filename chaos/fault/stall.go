@@ -32,21 +32,21 @@ func (a *Active) prepare(ctx context.Context, db Database, sql string) (string, 
 }
 
 // duplicateKey has two nodes insert one key before either commits.
-func duplicateKey(ctx context.Context, w World, f Fault, a *Active) error {
-	key, err := texts(ctx, w.SQL(f.Node), `select (max(id) + 1)::text from `+Drift)
+func duplicateKey(ctx context.Context, a *Active) error {
+	key, err := texts(ctx, a.db(), `select (max(id) + 1)::text from `+Drift)
 	if err != nil {
 		return err
 	}
-	nodes, gid := []string{f.Node, f.Peer}, ""
+	nodes, gid := []string{a.Node, a.Fault.Peer}, ""
 	for i, v := range []string{"earlier", "later"} {
 		insert := fmt.Sprintf(`insert into %s values (%s, '%s'), (%[2]s + %[4]d, 'rest')`, Drift, key[0], v, i+1)
-		gid, err = a.prepare(ctx, w.SQL(nodes[i]), insert)
+		gid, err = a.prepare(ctx, a.world.SQL(nodes[i]), insert)
 		if err != nil {
 			return err
 		}
 	}
 	for _, n := range nodes {
-		if err := w.SQL(n).Exec(ctx, `commit prepared `+gid); err != nil {
+		if err := a.world.SQL(n).Exec(ctx, `commit prepared `+gid); err != nil {
 			return err
 		}
 	}
@@ -55,41 +55,26 @@ func duplicateKey(ctx context.Context, w World, f Fault, a *Active) error {
 }
 
 // tableLock locks a table that no client needs, and has the peer write to it.
-func tableLock(ctx context.Context, w World, f Fault, a *Active) error {
-	db := w.SQL(f.Node)
+func tableLock(ctx context.Context, a *Active) error {
+	db := a.db()
 	if _, err := a.prepare(ctx, db, `lock `+Drift+` in share mode`); err != nil {
 		return err
 	}
-	if err := w.SQL(f.Peer).Exec(ctx, `update `+Drift+` set v = v where id = (select min(id) from `+Drift+`)`); err != nil {
+	if err := a.world.SQL(a.Fault.Peer).Exec(ctx, `update `+Drift+` set v = v where id = (select min(id) from `+Drift+`)`); err != nil {
 		return err
 	}
-	return await(ctx, func() error {
-		waiting, err := db.Texts(ctx, `select pid::text from pg_locks where not granted and relation = `+quote(Drift)+`::regclass`)
-		if err != nil {
-			return err
-		}
-		if len(waiting) == 0 {
-			return fmt.Errorf("no session is waiting for a lock on %s on %s", Drift, f.Node)
-		}
-		a.Proof = "process " + waiting[0] + " waits for the lock"
-		return nil
-	})
+	pid, err := awaitRow(ctx, db, `select pid::text from pg_locks where not granted and relation = `+quote(Drift)+`::regclass`,
+		"no session is waiting for a lock on "+Drift+" on "+a.Node)
+	return a.prove(err, "process %s waits for the lock", pid)
 }
 
 // loginRefuse locks out the role of the peer's subscription, which has the subscription's name.
-func loginRefuse(ctx context.Context, w World, f Fault, a *Active) error {
-	db, role := w.SQL(f.Node), w.Subscription(f.Peer, f.Node)
+func loginRefuse(ctx context.Context, a *Active) error {
+	db, role := a.db(), a.world.Subscription(a.Fault.Peer, a.Node)
 	a.onHeal(func(ctx context.Context) error { return db.Exec(ctx, `alter role `+identifier(role)+` login`) })
 	if err := db.Exec(ctx, `alter role `+identifier(role)+` nologin`); err != nil {
 		return err
 	}
-	ended, err := texts(ctx, db, `select pg_terminate_backend(pid)::text from pg_stat_replication where usename = `+quote(role))
-	if err != nil {
-		return err
-	}
-	if len(ended) == 0 {
-		return fmt.Errorf("%w: role %s had no session", ErrMoot, role)
-	}
-	a.Proof = "the role is NOLOGIN, and its session was ended"
-	return nil
+	_, err := some(ctx, db, `select pg_terminate_backend(pid)::text from pg_stat_replication where usename = `+quote(role), "role "+role+" had no session")
+	return a.prove(err, "the role is NOLOGIN, and its session was ended")
 }

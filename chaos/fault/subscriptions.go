@@ -49,7 +49,7 @@ func (f Fault) On(engine string) error {
 type subscriptions struct {
 	// workers selects the processes that apply for the subscriptions in a list of names.
 	workers string
-	// enabled selects "true" or "false" for an existing subscription.
+	// enabled has a row if the subscription is.
 	enabled string
 	// disable is a statement, enable one of PL/pgSQL; both take a name as name has it.
 	disable, enable string
@@ -67,7 +67,7 @@ type subscriptions struct {
 func native() subscriptions {
 	return subscriptions{
 		workers: `select pid from pg_stat_subscription where subname in (%s)`,
-		enabled: `select subenabled::text from pg_subscription where subname = %s`,
+		enabled: `select subname::text from pg_subscription where subenabled and subname = %s`,
 		disable: `alter subscription %s disable`, enable: `alter subscription %s enable`, name: identifier,
 		fenced: `exists (select from pg_subscription s join pg_replication_origin o
 			on o.roname like 'healer:fence:%%:' || s.oid || ':%%' where s.subname = %s)`,
@@ -84,7 +84,7 @@ func spock() subscriptions {
 	return subscriptions{
 		workers: `select a.pid from pg_stat_activity a join spock.subscription s
 			on a.backend_type like 'spock apply %%:' || s.sub_id where s.sub_name in (%s)`,
-		enabled: `select sub_enabled::text from spock.subscription where sub_name = %s`,
+		enabled: `select sub_name::text from spock.subscription where sub_enabled and sub_name = %s`,
 		disable: `select spock.sub_disable(%s)`, enable: `perform spock.sub_enable(%s)`, name: quote,
 		fenced: `exists (select from spock.subscription s join pg_replication_origin o
 			on o.roname like 'healer:fence:%%:' || s.sub_id || ':%%' where s.sub_name = %s)`,
