@@ -95,9 +95,7 @@ func gaps(of []carriage) (all [][]porcupine.Operation) {
 		if len(all) == 0 || c.lane.From >= end {
 			all = append(all, nil)
 		}
-		last := &all[len(all)-1]
-		c.op.ClientId = len(*last)
-		*last = append(*last, c.op)
+		all[len(all)-1] = append(all[len(all)-1], c.op)
 		end = max(end, c.lane.To)
 	}
 	return all

@@ -8,33 +8,43 @@ type checker struct {
 	find func(*facts) []string
 }
 
+// unless is for a promise that does not hold in some runs.
+func unless(exempt func(*facts) bool, find func(*facts) []string) func(*facts) []string {
+	return func(f *facts) []string {
+		if exempt(f) {
+			return nil
+		}
+		return find(f)
+	}
+}
+
 // checkers returns all checkers, in the order of the report.
 func checkers() []checker {
 	return []checker{
-		{"missing", whenDone(missing)},
+		{"missing", unless((*facts).waits, missing)},
 		{"lost_commit", lostCommit},
 		{"phantom", phantom},
 		{"twice", twice},
 		{"atomic", atomic},
 		{"sums", sums},
 		{"order", order},
-		{"equal", whenDone(equal)},
+		{"equal", unless((*facts).waits, equal)},
 		{"last_update", lastUpdate},
-		{"parents", whenDone(parents)},
-		{"progress", whenDone(progress)},
-		{"leaks", whenDone(leaks)},
+		{"parents", unless((*facts).waits, parents)},
+		{"progress", unless((*facts).waits, progress)},
+		{"leaks", unless((*facts).waits, leaks)},
 		{"verdicts", verdicts},
 		{"majority", majority},
-		{"healed", whenDone(healed)},
+		{"healed", unless((*facts).waits, healed)},
 		{"event_schema", eventSchema},
 		{"event_unique", eventUnique},
-		{"event_order", whenKept(eventOrder)},
-		{"event_complete", whenKept(eventComplete)},
+		{"event_order", unless((*facts).wiped, eventOrder)},
+		{"event_complete", unless((*facts).wiped, eventComplete)},
 		{"retention", retention},
 		{"fence", fenced},
 		{"one_applier", oneApplier},
 		{"carried_once", carriedOnce},
-		{"drift", whenDone(drift)},
+		{"drift", unless((*facts).waits, drift)},
 		{"unnoticed_stall", unnoticedStall},
 		{"false_stall", falseStall},
 	}

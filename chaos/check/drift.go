@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"healer/chaos/history"
 	"healer/events"
 )
 
@@ -32,11 +31,8 @@ func Unfound(r Run) (left []string) {
 			reported[e.Kind()][row] = true
 		}
 	}
-	rewound := func(node string) bool {
-		return slices.ContainsFunc(r.Faults, func(x history.FaultRecord) bool { return slices.Contains(x.Rewinds, node) })
-	}
 	for _, x := range r.Faults {
-		if rewound(x.Target) || r.madeEqual(x.From) {
+		if r.rewound(x.Target) || r.madeEqual(x.From) {
 			continue
 		}
 		for _, row := range x.Planted {

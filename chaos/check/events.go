@@ -23,14 +23,9 @@ func eventSchema(f *facts) (found []string) {
 	return found
 }
 
-// whenKept is for a promise that needs all events. An agent's data directory has its outbox and its copy of the stream.
-func whenKept(find func(*facts) []string) func(*facts) []string {
-	return func(f *facts) []string {
-		if slices.ContainsFunc(f.Faults, func(x history.FaultRecord) bool { return x.Kind == "agent_wipe" }) {
-			return nil
-		}
-		return find(f)
-	}
+// wiped reports whether events may be gone. An agent's data directory has its outbox and its copy of the stream.
+func (f *facts) wiped() bool {
+	return slices.ContainsFunc(f.Faults, func(x history.FaultRecord) bool { return x.Kind == "agent_wipe" })
 }
 
 // once returns the kinds of events that occur once for each incarnation of a node,

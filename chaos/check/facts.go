@@ -53,16 +53,12 @@ func gather(r Run) *facts {
 	}
 	for _, x := range r.Faults {
 		for _, origin := range x.Destroys {
-			f.stranded[origin] = f.stranded[origin] || f.reported(events.RecoveryRefused, origin) && !f.readmitted(origin)
+			refused := slices.ContainsFunc(r.Events, func(e events.Event) bool { return e.Kind() == events.RecoveryRefused && e.Subject == origin })
+			f.stranded[origin] = refused && !f.readmitted(origin)
 		}
 	}
 	f.forks = f.findForks()
 	return f
-}
-
-// reported reports whether there is an event of the kind about the node.
-func (f *facts) reported(k events.Kind, node string) bool {
-	return slices.ContainsFunc(f.Events, func(e events.Event) bool { return e.Kind() == k && e.Subject == node })
 }
 
 // never is later than any time.
@@ -121,8 +117,8 @@ func (f *facts) rewritten(table string) bool {
 func (f *facts) excused(origin string) bool { return f.stranded[origin] }
 
 // rewound reports whether a fault reset the node to an older state.
-func (f *facts) rewound(node string) bool {
-	return slices.ContainsFunc(f.Faults, func(x history.FaultRecord) bool { return slices.Contains(x.Rewinds, node) })
+func (r Run) rewound(node string) bool {
+	return slices.ContainsFunc(r.Faults, func(x history.FaultRecord) bool { return slices.Contains(x.Rewinds, node) })
 }
 
 // readmitted reports whether a node is back with another history than that of the others, so that

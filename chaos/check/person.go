@@ -38,15 +38,5 @@ func Waiting(all []events.Event) map[string]string {
 	return open
 }
 
-// waits reports whether healing has stopped halfway, for a person.
+// waits reports whether healing has stopped halfway, for a person. Some promises hold only at its end.
 func (f *facts) waits() bool { return len(f.NeedsPerson) > 0 }
-
-// whenDone is for a promise that holds only when healing has come to its end.
-func whenDone(find func(*facts) []string) func(*facts) []string {
-	return func(f *facts) []string {
-		if f.waits() {
-			return nil
-		}
-		return find(f)
-	}
-}

@@ -114,12 +114,8 @@ func (f *facts) healings() (all []Healing) {
 		for _, n := range x.Lost {
 			h := Healing{Fault: x.Kind, Node: n, LastedMS: ms(x.Over(f.Length) - x.From)}
 			end := f.again(x, n)
-			if at, ok := f.first(events.NodeFailed, n, x.From, end); ok {
-				h.DetectedMS = ms(at - x.From)
-			}
-			if at, ok := f.first(events.RecoveryVerified, n, x.From, end); ok {
-				h.VerifiedMS = ms(at - x.From)
-			}
+			h.DetectedMS, _ = f.first(events.NodeFailed, n, x.From, end)
+			h.VerifiedMS, _ = f.first(events.RecoveryVerified, n, x.From, end)
 			_, h.Refused = f.first(events.RecoveryRefused, n, x.From, end)
 			_, h.Incomplete = f.first(events.RecoveryIncomplete, n, x.From, end)
 			h.spared = x.Spares && h.DetectedMS == 0
@@ -140,16 +136,14 @@ func (f *facts) again(x history.FaultRecord, node string) time.Duration {
 	return next
 }
 
-// first returns when the first event of the kind about the node happened within a time.
-func (f *facts) first(k events.Kind, node string, from, to time.Duration) (time.Duration, bool) {
-	found, when := false, never
+// first returns how many milliseconds into a time the first event of the kind about the node happened.
+func (f *facts) first(k events.Kind, node string, from, to time.Duration) (after float64, found bool) {
 	for _, e := range f.Events {
-		at, known := f.at(e)
-		if e.Kind() == k && e.Subject == node && known && at >= from && at <= to && at < when {
-			found, when = true, at
+		if at, known := f.at(e); e.Kind() == k && e.Subject == node && known && at >= from && at <= to {
+			after, found, to = ms(at-from), true, at
 		}
 	}
-	return when, found
+	return after, found
 }
 
 // RTO returns the longest time, in milliseconds, from a loss to its verified recovery; 0
