@@ -51,18 +51,24 @@ func between(path, begin, end, text string) error {
 func Markdown(all []Result) string {
 	runs := judged(all)
 	var b strings.Builder
-	transactions, violations := 0, 0
-	for _, r := range runs {
-		transactions += r.Transactions
-		violations += len(r.Violations)
+	t := total(runs)
+	fmt.Fprintf(&b, "%d runs with %d transactions of clients: **%d violations**.", len(runs), t.Transactions, len(t.Violations))
+	b.WriteString(persons(runs))
+	if n := howMany(runs, func(r Result) bool { return r.Epoch > 0 }); n > 0 {
+		fmt.Fprintf(&b, " In %d the servers were past their first 2^32 transaction ids.", n)
 	}
-	fmt.Fprintf(&b, "%d runs with %d transactions of clients: **%d violations**.", len(runs), transactions, violations)
-	b.WriteString(persons(runs) + aged(runs) + apart(runs))
+	if n := len(runs) - len(near(runs)); n > 0 {
+		fmt.Fprintf(&b, " In %d there was latency between all nodes; the losses below leave them out.", n)
+	}
 	if left := len(all) - len(runs); left > 0 {
 		fmt.Fprintf(&b, " %d more runs could not be judged.", left)
 	}
-	b.WriteString(loads(runs) + "\n\n" + clusters(runs) + "\n" + faults(runs) + "\n" + losses(runs))
-	if violations > 0 {
+	if loads := measured(figures(runs, func(r Result) float64 { return r.Load })); len(loads) > 0 {
+		fmt.Fprintf(&b, " The machine's load at their ends: %.1f (p50), %.1f (p90), %.1f (max).",
+			plot.Percentile(loads, 50), plot.Percentile(loads, 90), plot.Percentile(loads, 100))
+	}
+	b.WriteString("\n\n" + clusters(runs) + "\n" + faults(runs) + "\n" + losses(runs))
+	if len(t.Violations) > 0 {
 		b.WriteString("\n" + broken(runs))
 	}
 	return b.String()
@@ -84,45 +90,9 @@ func persons(runs []Result) string {
 	return strings.Join(parts, ", ") + "."
 }
 
-// aged says how many runs had old servers.
-func aged(runs []Result) string {
-	n := 0
-	for _, r := range runs {
-		n += min(1, r.Epoch)
-	}
-	if n == 0 {
-		return ""
-	}
-	return fmt.Sprintf(" In %d the servers were past their first 2^32 transaction ids.", n)
-}
-
-// apart says in how many runs the nodes were far from each other.
-func apart(runs []Result) string {
-	n := len(runs) - len(near(runs))
-	if n == 0 {
-		return ""
-	}
-	return fmt.Sprintf(" In %d there was latency between all nodes; the losses below leave them out.", n)
-}
-
 // near returns the runs without latency between the nodes, whose times can be compared.
 func near(runs []Result) []Result {
 	return slices.DeleteFunc(slices.Clone(runs), func(r Result) bool { return r.RoundTripMS > 0 })
-}
-
-// loads describes the load of the machine.
-func loads(runs []Result) string {
-	var all []float64
-	for _, r := range runs {
-		if r.Load > 0 {
-			all = append(all, r.Load)
-		}
-	}
-	if len(all) == 0 {
-		return ""
-	}
-	return fmt.Sprintf(" The machine's load at their ends: %.1f (p50), %.1f (p90), %.1f (max).",
-		plot.Percentile(all, 50), plot.Percentile(all, 90), plot.Percentile(all, 100))
 }
 
 // mixed represents versions that differ, and sorts last.
@@ -134,18 +104,13 @@ func clusters(runs []Result) string {
 		nodes, pg int
 		engine    string
 	}
-	count, bad := map[shape]int{}, map[shape]int{}
-	for _, r := range runs {
-		s := shape{r.Nodes, r.PG, r.Engine}
+	groups := groupBy(runs, func(r Result) shape {
 		if len(r.Majors) > 0 {
-			s.pg = mixed
+			return shape{r.Nodes, mixed, r.Engine}
 		}
-		count[s]++
-		if len(r.Violations) > 0 {
-			bad[s]++
-		}
-	}
-	keys := slices.SortedFunc(maps.Keys(count), func(a, b shape) int { return cmp.Or(a.nodes-b.nodes, a.pg-b.pg, strings.Compare(a.engine, b.engine)) })
+		return shape{r.Nodes, r.PG, r.Engine}
+	})
+	keys := slices.SortedFunc(maps.Keys(groups), func(a, b shape) int { return cmp.Or(a.nodes-b.nodes, a.pg-b.pg, strings.Compare(a.engine, b.engine)) })
 	var b strings.Builder
 	b.WriteString("| nodes | PostgreSQL | runs | with violations |\n|---:|---:|---:|---:|\n")
 	for _, k := range keys {
@@ -153,62 +118,42 @@ func clusters(runs []Result) string {
 		if k.pg == mixed {
 			pg = "mixed"
 		}
-		fmt.Fprintf(&b, "| %d | %s | %d | %d |\n", k.nodes, with(pg, k.engine), count[k], bad[k])
+		fmt.Fprintf(&b, "| %d | %s | %d | %d |\n", k.nodes, with(pg, k.engine), len(groups[k]), howMany(groups[k], violated))
 	}
 	return b.String()
 }
 
 // faults counts each kind.
 func faults(runs []Result) string {
-	made, in, bad := map[string]int{}, map[string]int{}, map[string]int{}
+	made := map[string]int{}
 	for _, r := range runs {
 		for _, k := range r.Faults {
 			made[k]++
-		}
-		for _, k := range slices.Compact(slices.Sorted(slices.Values(r.Faults))) {
-			in[k]++
-			if len(r.Violations) > 0 {
-				bad[k]++
-			}
 		}
 	}
 	var b strings.Builder
 	b.WriteString("| fault | made | in runs | of these with violations |\n|---|---:|---:|---:|\n")
 	for _, k := range slices.Sorted(maps.Keys(made)) {
-		fmt.Fprintf(&b, "| %s | %d | %d | %d |\n", kindly(k), made[k], in[k], bad[k])
+		in := slices.DeleteFunc(slices.Clone(runs), func(r Result) bool { return !slices.Contains(r.Faults, k) })
+		fmt.Fprintf(&b, "| %s | %d | %d | %d |\n", kindly(k), made[k], len(in), howMany(in, violated))
 	}
 	return b.String()
 }
 
-// loss sums up the losses by one kind of fault.
-type loss struct {
-	losses, judged, healed, refused int
-	detected, verified              []float64
+// lossesByFault returns the losses of nodes by the kind of fault.
+func lossesByFault(runs []Result) map[string][]check.Healing {
+	var all []check.Healing
+	for _, r := range near(runs) {
+		all = append(all, r.Healings...)
+	}
+	return groupBy(all, func(h check.Healing) string { return h.Fault })
 }
 
-func lossesByFault(runs []Result) map[string]*loss {
-	out := map[string]*loss{}
-	for _, r := range near(runs) {
-		for _, h := range r.Healings {
-			l := out[h.Fault]
-			if l == nil {
-				l = &loss{}
-				out[h.Fault] = l
-			}
-			l.losses++
-			if h.DetectedMS > 0 {
-				l.judged++
-				l.detected = append(l.detected, h.DetectedMS)
-			}
-			if h.VerifiedMS > 0 {
-				l.healed++
-				l.verified = append(l.verified, h.VerifiedMS)
-			} else if h.Refused {
-				l.refused++
-			}
-		}
-	}
-	return out
+// times returns how long those of the losses took that were detected, and those whose recovery was verified.
+func times(losses []check.Healing) (detected, verified []float64) {
+	detected = figures(losses, func(h check.Healing) float64 { return h.DetectedMS })
+	verified = figures(losses, func(h check.Healing) float64 { return h.VerifiedMS })
+	return measured(detected), measured(verified)
 }
 
 // losses renders the times by fault.
@@ -222,21 +167,23 @@ func losses(runs []Result) string {
 		"| fault that took a node away | losses | judged failed | verified | refused | `node.failed` p50 | p99 | `recovery.verified` p50 | p90 | p99 | max |\n" +
 		"|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|\n")
 	for _, k := range slices.Sorted(maps.Keys(by)) {
-		l := by[k]
-		fmt.Fprintf(&b, "| %s | %d | %d | %d | %d |", kindly(k), l.losses, l.judged, l.healed, l.refused)
-		for _, f := range []struct {
-			of []float64
-			p  float64
-		}{{l.detected, 50}, {l.detected, 99}, {l.verified, 50}, {l.verified, 90}, {l.verified, 99}, {l.verified, 100}} {
-			if len(f.of) == 0 {
-				b.WriteString(" |")
-			} else {
-				fmt.Fprintf(&b, " %.0f |", plot.Percentile(f.of, f.p))
-			}
-		}
-		b.WriteString("\n")
+		detected, verified := times(by[k])
+		refused := howMany(by[k], func(h check.Healing) bool { return h.Refused && h.VerifiedMS == 0 })
+		fmt.Fprintf(&b, "| %s | %d | %d | %d | %d |", kindly(k), len(by[k]), len(detected), len(verified), refused)
+		b.WriteString(percentiles(detected, 50, 99) + percentiles(verified, 50, 90, 99, 100) + "\n")
 	}
 	return b.String()
+}
+
+// percentiles renders a cell for each.
+func percentiles(of []float64, each ...float64) (cells string) {
+	if len(of) == 0 {
+		return strings.Repeat(" |", len(each))
+	}
+	for _, p := range each {
+		cells += fmt.Sprintf(" %.0f |", plot.Percentile(of, p))
+	}
+	return cells
 }
 
 // broken renders the runs with violations, each with only the first of them: one bug of
@@ -254,18 +201,15 @@ func broken(runs []Result) string {
 
 // counted renders how many violations each checker found, in the order of the first ones.
 func counted(all []check.Violation) string {
-	count := map[string]int{}
-	var order []string
+	groups := groupBy(all, func(v check.Violation) string { return v.Checker })
+	var parts []string
 	for _, v := range all {
-		if count[v.Checker] == 0 {
-			order = append(order, v.Checker)
+		if of, first := groups[v.Checker]; first {
+			parts = append(parts, fmt.Sprintf("%d %s", len(of), v.Checker))
+			delete(groups, v.Checker)
 		}
-		count[v.Checker]++
 	}
-	for i, c := range order {
-		order[i] = fmt.Sprintf("%d %s", count[c], c)
-	}
-	return strings.Join(order, ", ")
+	return strings.Join(parts, ", ")
 }
 
 // cell shortens a text for a table cell: one line, limited in length.
@@ -284,28 +228,20 @@ func SVG(all []Result) []byte {
 	var verified, detected []float64
 	truth, right, healed := plot.Bar{Name: "lost"}, plot.Bar{Name: "judged failed"}, plot.Bar{Name: "recovery verified"}
 	var groups []string
+	add := func(group string, lost, failed, recovered int) {
+		groups = append(groups, group)
+		truth.Values = append(truth.Values, float64(lost))
+		right.Values = append(right.Values, float64(failed))
+		healed.Values = append(healed.Values, float64(recovered))
+	}
 	by := lossesByFault(runs)
 	for _, k := range slices.Sorted(maps.Keys(by)) {
-		l := by[k]
-		groups = append(groups, kindly(k))
-		truth.Values = append(truth.Values, float64(l.losses))
-		right.Values = append(right.Values, float64(l.judged))
-		healed.Values = append(healed.Values, float64(l.healed))
-		verified = append(verified, l.verified...)
-		detected = append(detected, l.detected...)
+		d, v := times(by[k])
+		add(kindly(k), len(by[k]), len(d), len(v))
+		detected = append(detected, d...)
+		verified = append(verified, v...)
 	}
-	wrong := 0
-	for _, r := range runs {
-		for _, v := range r.Violations {
-			if v.Checker == "verdicts" {
-				wrong++
-			}
-		}
-	}
-	groups = append(groups, "nothing")
-	truth.Values = append(truth.Values, 0)
-	right.Values = append(right.Values, float64(wrong))
-	healed.Values = append(healed.Values, 0)
+	add("nothing", 0, howMany(total(runs).Violations, func(v check.Violation) bool { return v.Checker == "verdicts" }), 0)
 	return plot.Sheet(1,
 		plot.Histogram{Title: fmt.Sprintf("From the loss of a node to recovery.verified, %d recoveries", len(verified)), X: plot.Axis{Label: "ms", Log: true}, Y: plot.Axis{Label: "recoveries"}, Values: verified},
 		plot.Histogram{Title: fmt.Sprintf("From the loss of a node to node.failed, %d verdicts", len(detected)), X: plot.Axis{Label: "ms", Log: true}, Y: plot.Axis{Label: "verdicts"}, Values: detected},

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 	"strings"
@@ -16,7 +17,6 @@ import (
 // lags has how many transactions of one node another one lacked, over time.
 type lags struct {
 	length time.Duration
-	names  []string
 	points map[string][]lagPoint
 	most   int64
 }
@@ -48,35 +48,24 @@ func lagOf(r check.Run) *lags {
 			l.most = max(l.most, n)
 		}
 	}
-	for name := range l.points {
-		l.names = append(l.names, name)
-	}
-	slices.Sort(l.names)
 	return l
 }
 
 // svg draws a strip for each pair, all with the same scale.
 func (l *lags) svg() g.Node {
 	const strip = 34.0
-	height := strip*float64(len(l.names)) + lane
-	return picture("Lag of each pair over time", height, g.Group{
-		axis(l.length, height),
-		g.Map(indices(l.names), func(i int) g.Node {
-			base := strip*float64(i) + strip - 4
-			var b strings.Builder
-			highest := int64(0)
-			for k, p := range l.points[l.names[i]] {
-				verb := "L"
-				if k == 0 {
-					verb = "M"
-				}
-				fmt.Fprintf(&b, "%s%.1f %.1f", verb, place(p.at, l.length), base-(strip-8)*float64(p.behind)/float64(l.most))
-				highest = max(highest, p.behind)
-			}
-			return g.Group{
-				label(0, base-8, fmt.Sprintf("%s, at most %d", l.names[i], highest)),
-				g.El("path", g.Attr("d", b.String()), g.Attr("fill", "none"), g.Attr("stroke", "var(--done)"), h.Style("stroke-width:1.5")),
-			}
-		}),
-	})
+	height := strip*float64(len(l.points)) + lane
+	parts := g.Group{axis(l.length, height)}
+	for i, name := range slices.Sorted(maps.Keys(l.points)) {
+		base := strip*float64(i) + strip - 4
+		var path []string
+		highest := int64(0)
+		for _, p := range l.points[name] {
+			path = append(path, fmt.Sprintf("%.1f %.1f", place(p.at, l.length), base-(strip-8)*float64(p.behind)/float64(l.most)))
+			highest = max(highest, p.behind)
+		}
+		parts = append(parts, label(0, base-8, fmt.Sprintf("%s, at most %d", name, highest)),
+			g.El("path", g.Attr("d", "M"+strings.Join(path, "L")), g.Attr("fill", "none"), g.Attr("stroke", "var(--done)"), h.Style("stroke-width:1.5")))
+	}
+	return picture("Lag of each pair over time", height, parts)
 }

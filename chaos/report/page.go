@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -77,33 +78,17 @@ func (p Page) faults() g.Node {
 
 // clients renders the outcomes by kind of transaction.
 func (p Page) clients() g.Node {
-	type row struct{ committed, failed, unknown, rows int }
-	by := map[string]*row{}
-	var kinds []string
-	for _, t := range p.Run.Transactions {
-		r := by[t.Kind]
-		if r == nil {
-			r = &row{}
-			by[t.Kind] = r
-			kinds = append(kinds, t.Kind)
-		}
-		switch t.Outcome {
-		case history.Committed:
-			r.committed++
-		case history.Failed:
-			r.failed++
-		case history.Unknown:
-			r.unknown++
-		}
-		r.rows += len(t.Operations)
-	}
-	slices.Sort(kinds)
+	by := groupBy(p.Run.Transactions, func(t history.Transaction) string { return t.Kind })
 	figure := func(n int) g.Node { return htmldoc.Figure(fmt.Sprint(n)) }
 	return htmldoc.Table(
 		g.Group{htmldoc.Headings("Transaction"), htmldoc.Number("Committed"), htmldoc.Number("Failed"), htmldoc.Number("Unknown"), htmldoc.Number("Operations")},
-		g.Map(kinds, func(k string) g.Node {
-			r := by[k]
-			return h.Tr(htmldoc.Cell(k), figure(r.committed), figure(r.failed), figure(r.unknown), figure(r.rows))
+		g.Map(slices.Sorted(maps.Keys(by)), func(k string) g.Node {
+			ended, rows := map[history.Outcome]int{}, 0
+			for _, t := range by[k] {
+				ended[t.Outcome]++
+				rows += len(t.Operations)
+			}
+			return h.Tr(htmldoc.Cell(k), figure(ended[history.Committed]), figure(ended[history.Failed]), figure(ended[history.Unknown]), figure(rows))
 		}))
 }
 
@@ -129,8 +114,7 @@ func (p Page) healings() g.Node {
 func (p Page) events() g.Node {
 	shown := slices.DeleteFunc(slices.Clone(p.Run.Events), func(e events.Event) bool { return e.Kind() == events.JournalEntry })
 	return htmldoc.Table(g.Group{htmldoc.Number("At s"), htmldoc.Headings("Kind", "Of", "By", "Data")}, g.Map(shown, func(e events.Event) g.Node {
-		tone := map[events.Severity]string{events.Critical: "bad", events.Warning: "warn"}[e.Severity]
-		return h.Tr(htmldoc.Figure(seconds(e.Time.Sub(p.Run.Start))), htmldoc.Toned(tone, string(e.Kind())), htmldoc.Cell(e.Subject),
+		return h.Tr(htmldoc.Figure(seconds(e.Time.Sub(p.Run.Start))), htmldoc.Toned(tone(e), string(e.Kind())), htmldoc.Cell(e.Subject),
 			htmldoc.Cell(e.Source[strings.LastIndex(e.Source, "/")+1:]), htmldoc.Cell(brief(e.Data)))
 	}))
 }
@@ -150,4 +134,8 @@ func seconds(d time.Duration) string {
 		return ""
 	}
 	return fmt.Sprintf("%.3f", d.Seconds())
+}
+
+func tone(e events.Event) string {
+	return map[events.Severity]string{events.Critical: "bad", events.Warning: "warn"}[e.Severity]
 }

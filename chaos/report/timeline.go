@@ -55,7 +55,7 @@ func timelineOf(r check.Run) *timeline {
 		kind := string(e.Kind())
 		switch {
 		case strings.HasPrefix(kind, "node."):
-			t.add("verdicts on "+e.Subject, span{at, at, map[events.Severity]string{events.Critical: "bad", events.Warning: "warn"}[e.Severity], kind})
+			t.add("verdicts on "+e.Subject, span{at, at, tone(e), kind})
 		case e.Kind() == events.RecoveryStep:
 			var s events.Step
 			if json.Unmarshal(e.Data, &s) == nil {
@@ -66,7 +66,7 @@ func timelineOf(r check.Run) *timeline {
 				t.add(name, span{at - time.Duration(s.DurationMS)*time.Millisecond, at, stepClass(s.State), s.Kind + ": " + s.State})
 			}
 		case strings.HasPrefix(kind, "recovery."):
-			t.add("recovery of "+e.Subject, span{at, at, map[events.Severity]string{events.Critical: "bad", events.Warning: "warn"}[e.Severity], kind})
+			t.add("recovery of "+e.Subject, span{at, at, tone(e), kind})
 		}
 	}
 	for _, x := range r.Transactions {
@@ -90,9 +90,7 @@ func stepClass(state string) string {
 	return map[string]string{"failed": "bad", "cancelled": "warn", "already": "dim"}[state]
 }
 
-// x returns the horizontal position of a time.
-func (t *timeline) x(at time.Duration) float64 { return place(at, t.length) }
-
+// place returns the horizontal position of a time.
 func place(at, length time.Duration) float64 {
 	if length <= 0 {
 		return margin
@@ -102,19 +100,16 @@ func place(at, length time.Duration) float64 {
 
 func (t *timeline) svg() g.Node {
 	height := lane * float64(len(t.names)+2)
-	return picture("Faults, verdicts, steps and client errors over time", height, g.Group{
-		axis(t.length, height),
-		g.Map(indices(t.names), func(i int) g.Node {
-			y := lane * float64(i)
-			return g.Group{
-				label(0, y+14, t.names[i]),
-				g.Map(t.lanes[t.names[i]], func(s span) g.Node {
-					return g.El("rect", h.Class(s.class), at("x", t.x(s.from)), at("y", y+4), at("width", max(2, t.x(s.to)-t.x(s.from))), at("height", lane-8),
-						g.El("title", g.Textf("%s %s", seconds(s.from), s.text)))
-				}),
-			}
-		}),
-	})
+	parts := g.Group{axis(t.length, height)}
+	for i, name := range t.names {
+		y := lane * float64(i)
+		parts = append(parts, label(0, y+14, name), g.Map(t.lanes[name], func(s span) g.Node {
+			from, to := place(s.from, t.length), place(s.to, t.length)
+			return g.El("rect", h.Class(s.class), at("x", from), at("y", y+4), at("width", max(2, to-from)), at("height", lane-8),
+				g.El("title", g.Textf("%s %s", seconds(s.from), s.text)))
+		}))
+	}
+	return picture("Faults, verdicts, steps and client errors over time", height, parts)
 }
 
 // picture renders an SVG in a frame that scrolls if the window is narrow.
@@ -144,11 +139,3 @@ func label(x, y float64, text string) g.Node {
 }
 
 func at(name string, v float64) g.Node { return g.Attr(name, fmt.Sprintf("%.1f", v)) }
-
-func indices[T any](all []T) []int {
-	out := make([]int, len(all))
-	for i := range out {
-		out[i] = i
-	}
-	return out
-}
