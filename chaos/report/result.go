@@ -11,6 +11,7 @@ import (
 
 	"healer/chaos/check"
 	"healer/chaos/history"
+	"healer/chaos/internal/trial"
 )
 
 // Result is the result of one run, as a line of JSON.
@@ -62,7 +63,7 @@ type Result struct {
 	Retries    int `json:"retries,omitempty"`
 	LateWrites int `json:"late_writes,omitempty"`
 	// Application is what the run has shown about a user's own.
-	Application *Trial `json:"application,omitempty"`
+	Application *trial.Verdict `json:"application,omitempty"`
 	// Faults are the kinds of the faults that were made.
 	Faults     []string          `json:"faults"`
 	Violations []check.Violation `json:"violations"`

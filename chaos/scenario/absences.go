@@ -32,7 +32,7 @@ func (g *draw) unattended(s *Scenario) []plot {
 // absent loses a host while the others lack its last transactions.
 func (g *draw) absent(at time.Duration, kind fault.Kind, node string) {
 	lag, away := g.between(300*time.Millisecond, 600*time.Millisecond), g.between(3*time.Second, 5*time.Second)
-	g.hit(at, lag+away, fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Node: node})
+	g.hit(at, lag+away, starved(node, ""))
 	g.hit(at+lag, away, fault.Fault{Kind: kind, Node: node})
 }
 

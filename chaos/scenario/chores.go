@@ -51,7 +51,7 @@ func (g *draw) migration() {
 	untilRecovered := func(at time.Duration, f fault.Fault) {
 		g.add(Event{At: at, For: gone - at + recoveryLimit, Until: string(events.RecoveryVerified), Fault: f})
 	}
-	untilRecovered(cut, fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Node: victim, Peer: laggard})
+	untilRecovered(cut, starved(victim, laggard))
 	untilRecovered(gone, fault.Fault{Kind: pick(g, fault.ServerKill, fault.NodeKill), Node: victim})
 	for range g.dice.IntN(3) {
 		g.chore(g.between(cut/2, begin-100*time.Millisecond), g.bulk(pick(g, victim, g.node())))

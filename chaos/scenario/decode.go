@@ -80,66 +80,46 @@ func (d *decoder) majors(n ast.Node, v reflect.Value, path string) {
 	v.Set(reflect.ValueOf(all))
 }
 
-// pairs returns the keys and values of a mapping; false if the node is none.
-func pairs(n ast.Node) ([]*ast.MappingValueNode, bool) {
-	switch n := n.(type) {
-	case *ast.MappingNode:
-		return n.Values, true
-	case *ast.MappingValueNode:
-		return []*ast.MappingValueNode{n}, true
-	}
-	return nil, false
-}
-
 func (d *decoder) mapping(n ast.Node, v reflect.Value, path string) {
-	all, ok := pairs(n)
+	known := fields(v)
+	var names []string
+	for _, f := range known {
+		names = append(names, f.name)
+	}
+	choices := strings.Join(slices.Sorted(slices.Values(names)), ", ")
+	mapping, ok := n.(*ast.MappingNode)
 	if !ok {
-		d.bad(n, path, "%q: it must have fields: use one of %s", n, strings.Join(fieldNames(v.Type()), ", "))
+		d.bad(n, path, "%q: it must have fields: use one of %s", n, choices)
 		return
 	}
-	for _, kv := range all {
+	for _, kv := range mapping.Values {
 		name := kv.Key.String()
 		at := strings.TrimPrefix(path+"."+name, ".")
-		if field, known := fieldOf(v, name); known { // the parser refuses duplicates
-			d.value(kv.Value, field, at)
+		if i := slices.Index(names, name); i >= 0 { // the parser refuses duplicates
+			d.value(kv.Value, known[i].Value, at)
 		} else {
-			d.bad(kv.Key, at, "unknown field %q: use one of %s", name, strings.Join(fieldNames(v.Type()), ", "))
+			d.bad(kv.Key, at, "unknown field %q: use one of %s", name, choices)
 		}
 	}
 }
 
-// tag returns the name of a struct's field in a file, and whether the field's own fields
-// replace it.
-func tag(f reflect.StructField) (name string, inline, omitEmpty bool) {
-	name, options, _ := strings.Cut(f.Tag.Get("yaml"), ",")
-	return name, options == "inline", options == "omitempty"
+// field is one of a struct, with its name in a file.
+type field struct {
+	reflect.Value
+	name      string
+	omitEmpty bool
 }
 
-func fieldOf(v reflect.Value, name string) (reflect.Value, bool) {
-	for i := range v.NumField() {
-		is, inline, _ := tag(v.Type().Field(i))
-		if inline {
-			if f, ok := fieldOf(v.Field(i), name); ok {
-				return f, true
-			}
-		} else if is == name && is != "" {
-			return v.Field(i), true
+// fields returns those that a file has of a struct, with the fields of an inline one in its place.
+func fields(v reflect.Value) (all []field) {
+	for f, value := range v.Fields() {
+		name, option, _ := strings.Cut(f.Tag.Get("yaml"), ",")
+		if option == "inline" {
+			all = append(all, fields(value)...)
+		} else if name != "" {
+			all = append(all, field{value, name, option == "omitempty"})
 		}
 	}
-	return reflect.Value{}, false
-}
-
-func fieldNames(t reflect.Type) []string {
-	var all []string
-	for i := range t.NumField() {
-		is, inline, _ := tag(t.Field(i))
-		if inline {
-			all = append(all, fieldNames(t.Field(i).Type)...)
-		} else if is != "" {
-			all = append(all, is)
-		}
-	}
-	slices.Sort(all)
 	return all
 }
 
@@ -188,14 +168,10 @@ func (d *decoder) scalar(n ast.Node, v reflect.Value, path string) {
 // marshal writes a value so that unmarshal can read it: lists of structs one item a line,
 // without empty fields if their tag says so.
 func marshal(b *strings.Builder, v reflect.Value, indent string) {
-	t := v.Type()
-	for i := range t.NumField() {
-		name, inline, omit := tag(t.Field(i))
-		f := v.Field(i)
+	for _, x := range fields(v) {
+		name, f := x.name, x.Value
 		switch {
-		case inline:
-			marshal(b, f, indent)
-		case name == "" || omit && f.IsZero():
+		case x.omitEmpty && f.IsZero():
 		case f.Kind() == reflect.Struct:
 			fmt.Fprintf(b, "%s%s:\n", indent, name)
 			marshal(b, f, indent+"  ")

@@ -52,9 +52,7 @@ func (g *draw) rewind(s *Scenario) {
 	}
 	g.add(loss)
 	if g.dice.IntN(3) == 0 { // the survivors have different parts of the tail
-		g.add(Event{At: loss.At + g.between(0, loss.Delay) - 200*ms, For: loss.Delay + 400*ms, Fault: fault.Fault{
-			Kind: fault.LinkCut, Link: fault.Replication, Node: victim, Peer: g.others(victim)[0],
-		}})
+		g.add(Event{At: loss.At + g.between(0, loss.Delay) - 200*ms, For: loss.Delay + 400*ms, Fault: starved(victim, g.others(victim)[0])})
 	}
 	if g.dice.IntN(2) == 0 { // in the tail, or as the first transaction of the new history
 		at := loss.At + pick(g, loss.Delay/2, loss.Delay+loss.For)
@@ -69,9 +67,6 @@ func (g *draw) rewind(s *Scenario) {
 func (s *Scenario) checkFailovers() (errs []error) {
 	if s.FailoverGrace < 0 || s.FailoverGrace > time.Minute {
 		errs = append(errs, fmt.Errorf("failover_grace %s: use 0s to 1m", s.FailoverGrace))
-	}
-	if s.Afterwards < 0 || s.Afterwards > maxLength {
-		errs = append(errs, fmt.Errorf("afterwards %s: use 0s to 24h", s.Afterwards))
 	}
 	used := map[string]bool{}
 	for i, e := range s.Schedule {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"healer/chaos/fault"
+	"healer/chaos/internal/session"
+	"healer/chaos/internal/trial"
 	"healer/chaos/workload"
 )
 
@@ -51,7 +53,7 @@ type Drawing struct {
 	// Lasting draws, with Primary, a run of that length with a fault Every so often.
 	Lasting, Every time.Duration
 	// Application draws, if it has a client, the faults for a user's own application. Writers and Commit apply.
-	Application Application
+	Application trial.Commands
 }
 
 // Size draws only the number of nodes and the versions for a seed.
@@ -70,7 +72,7 @@ func (d Drawing) Draw(seed uint64) *Scenario {
 	s.Nodes, s.PG = d.Size(seed)
 	g := &draw{Drawing: d, dice: rand.New(rand.NewPCG(seed, 2)), nodes: NodeNames(s.Nodes)} //nolint:gosec // dice
 	switch {
-	case d.Application.Client != "":
+	case d.Application.Given():
 		g.trial(s)
 	case d.Failovers:
 		s.Name = fmt.Sprintf("failover-%d", seed)
@@ -192,18 +194,7 @@ func (g *draw) plot() plot {
 	if len(all) == 0 { // the plot needs more nodes
 		return plots()[0]
 	}
-	sum := 0
-	for _, p := range all {
-		sum += p.weight
-	}
-	at := g.dice.IntN(sum)
-	for _, p := range all {
-		at -= p.weight
-		if at < 0 {
-			return p
-		}
-	}
-	return all[0]
+	return session.Weighted(g.dice, all, func(p plot) int { return p.weight })
 }
 
 // add adds a fault unless this machine cannot make it, or its server or agent already has
@@ -236,6 +227,16 @@ func (g *draw) others(but ...string) []string {
 }
 
 func pick[T any](g *draw, among ...T) T { return among[g.dice.IntN(len(among))] }
+
+// starved is the fault that keeps the changes of a node from a peer; from all, if that is empty.
+func starved(node, peer string) fault.Fault {
+	return fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Node: node, Peer: peer}
+}
+
+// delayed is the fault that lets them arrive late.
+func delayed(node, peer string, delay time.Duration) fault.Fault {
+	return fault.Fault{Kind: fault.LinkSlow, Link: fault.Replication, Node: node, Peer: peer, Delay: delay}
+}
 
 // lose makes others lag behind a node, and then makes the node unavailable.
 func (g *draw) lose(victim string, at time.Duration, but ...string) {
@@ -275,7 +276,7 @@ func (g *draw) gap() {
 			fault.Fault{Kind: fault.DDL},
 			fault.Fault{Kind: fault.LinkCut, Link: fault.SQL, Node: string(Actor), Peer: string(Source)},
 			fault.Fault{Kind: fault.LinkReset, Link: fault.SQL, Node: string(Actor), Peer: string(Laggard)},
-			fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Node: string(Source), Peer: string(Laggard)},
+			starved(string(Source), string(Laggard)),
 		))
 	}
 }
@@ -289,9 +290,7 @@ func (g *draw) late() {
 	delay := g.between(50*time.Millisecond, 300*time.Millisecond)
 	for _, from := range g.others(victim) {
 		for _, to := range g.others(victim, from) {
-			g.add(Event{At: at, For: g.between(3*time.Second, 5*time.Second), Fault: fault.Fault{
-				Kind: fault.LinkSlow, Link: fault.Replication, Node: from, Peer: to, Delay: delay,
-			}})
+			g.add(Event{At: at, For: g.between(3*time.Second, 5*time.Second), Fault: delayed(from, to, delay)})
 		}
 	}
 	// The longer the gap is open, the more of its rows are written again.

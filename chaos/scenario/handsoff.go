@@ -1,7 +1,6 @@
 package scenario
 
 import (
-	"fmt"
 	"time"
 
 	"healer/chaos/fault"
@@ -39,28 +38,5 @@ func (g *draw) everyday(s *Scenario) {
 
 func (g *draw) slowLink() {
 	ends := g.others()
-	g.add(Event{For: 4 * time.Second, Fault: fault.Fault{
-		Kind: fault.LinkSlow, Link: fault.Replication, Node: ends[0], Peer: ends[1], Delay: g.between(10*time.Millisecond, 200*time.Millisecond),
-	}})
-}
-
-func (s *Scenario) checkHandsOff() (errs []error) {
-	if s.HandsOff && s.Engine == fault.Spock {
-		return s.checkWallets()
-	}
-	if s.HandsOff && (s.Verify || s.HealLinks || s.Readmit || s.Workload.None || len(s.Expect.Lost) > 0) {
-		errs = append(errs, fmt.Errorf("hands_off %t: leave out verify, heal_links, readmit, workload.none and expect.lost", s.HandsOff))
-	}
-	if s.Rivals && !s.HandsOff && !s.Roaming {
-		errs = append(errs, fmt.Errorf("rivals %t: add hands_off: true", s.Rivals))
-	}
-	if s.DDLTriggers && !s.HandsOff && !s.Primary && !s.Roaming && !s.isTrial() { // the DBA of other runs changes each node by itself
-		errs = append(errs, fmt.Errorf("ddl_triggers %t: set hands_off, primary or roaming to true", s.DDLTriggers))
-	}
-	for i, e := range s.Schedule {
-		if e.Kind == fault.Deploy && !s.HandsOff && !s.Roaming {
-			errs = append(errs, fmt.Errorf("schedule[%d].fault %s: add hands_off: true", i, e.Kind))
-		}
-	}
-	return errs
+	g.add(Event{For: 4 * time.Second, Fault: delayed(ends[0], ends[1], g.between(10*time.Millisecond, 200*time.Millisecond))})
 }

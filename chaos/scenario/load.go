@@ -76,51 +76,68 @@ const nameForm = `^[a-z0-9][a-z0-9-]{0,62}$`
 // maxLength limits a run and every time in it.
 const maxLength = 24 * time.Hour
 
-func (s *Scenario) checkLocal() []error {
-	var errs []error
-	bad := func(field string, value any, remedy string) {
-		errs = append(errs, fmt.Errorf("%s %v: %s", field, value, remedy))
+// problems are the mistakes in a file.
+type problems []error
+
+func (p *problems) add(field string, value any, remedy string) {
+	*p = append(*p, fmt.Errorf("%s %v: %s", field, value, remedy))
+}
+
+// span checks a time in a run.
+func (p *problems) span(field string, d time.Duration) {
+	if d < 0 || d > maxLength {
+		p.add(field, d, "use 0s to 24h")
 	}
+}
+
+// word checks a key that is left out or has one of these values.
+func (p *problems) word(field, value string, among ...string) {
+	if value != "" && !slices.Contains(among, value) {
+		p.add(field, strconv.Quote(value), "use one of "+strings.Join(among, ", "))
+	}
+}
+
+func (s *Scenario) checkLocal() []error {
+	var p problems
 	if s.Nodes < MinNodes || s.Nodes > MaxNodes {
-		bad("nodes", s.Nodes, fmt.Sprintf("use %d to %d", MinNodes, MaxNodes))
+		p.add("nodes", s.Nodes, fmt.Sprintf("use %d to %d", MinNodes, MaxNodes))
 		s.Nodes = min(max(s.Nodes, MinNodes), MaxNodes)
 	}
 	if err := s.PG.complete(s.Seed, s.Nodes); err != nil {
-		errs = append(errs, err)
+		p = append(p, err)
 	}
-	switch {
-	case s.Engine == fault.Native:
+	p.word("engine", s.Engine, fault.Engines()...)
+	p.word("writers", s.Writers, allWriters, primaryWriter)
+	p.word("commit", s.Commit, localCommit, quorumCommit)
+	p.span("afterwards", s.Afterwards)
+	if s.Engine == fault.Native {
 		s.Engine = ""
-	case s.Engine != "" && !slices.Contains(fault.Engines(), s.Engine):
-		bad("engine", strconv.Quote(s.Engine), "use one of "+strings.Join(fault.Engines(), ", "))
-	case s.Engine != "" && len(s.PG) > 0:
-		bad("pg", s.PG, "leave it out: a mesh of Spock runs on the servers of HEALER_SPOCK_BINDIR")
 	}
-	if s.Verify && s.Engine != "" {
-		bad("verify", s.Verify, "leave it out: it needs PostgreSQL's own replication")
+	if s.Engine == fault.Spock && len(s.PG) > 0 {
+		p.add("pg", s.PG, "leave it out: a mesh of Spock runs on the servers of HEALER_SPOCK_BINDIR")
+	}
+	if s.Application.Given() && strings.TrimSpace(s.Application.Client) == "" {
+		p.add("application.client", "is missing", "give the command that writes")
 	}
 	if s.Epoch < 0 || s.Epoch > maxEpoch {
-		bad("epoch", s.Epoch, fmt.Sprintf("use 0 to %d", maxEpoch))
+		p.add("epoch", s.Epoch, fmt.Sprintf("use 0 to %d", maxEpoch))
 	}
 	if s.RoundTrip != 0 && (s.RoundTrip < time.Millisecond || s.RoundTrip > time.Second) {
-		bad("round_trip", s.RoundTrip, "use 1ms to 1s, or leave it out")
+		p.add("round_trip", s.RoundTrip, "use 1ms to 1s, or leave it out")
 	}
 	if len(s.Proxies) > 0 {
-		bad("proxies", len(s.Proxies), "leave them out: every link of a local cluster leads through one")
+		p.add("proxies", len(s.Proxies), "leave them out: every link of a local cluster leads through one")
 	}
 	for i, e := range s.Schedule {
 		if e.Kind == fault.Command {
-			bad(fmt.Sprintf("schedule[%d].fault", i), e.Kind, "commands are for a cluster of your own: use server_kill and its kin")
-		}
-		if e.Kind == fault.SilentWrite && !s.Verify {
-			bad(fmt.Sprintf("schedule[%d].fault", i), e.Kind, "add verify: true, else nobody looks for it")
+			p.add(fmt.Sprintf("schedule[%d].fault", i), e.Kind, "commands are for a cluster of your own: use server_kill and its kin")
 		}
 		if err := e.On(s.Engine); err != nil {
-			errs = append(errs, fmt.Errorf("schedule[%d].fault %s: %w", i, e.Kind, err))
+			p = append(p, fmt.Errorf("schedule[%d].fault %s: %w", i, e.Kind, err))
 		}
 	}
-	return slices.Concat(errs, s.checkTrial(), s.checkPrimary(), s.checkOverlaps(), s.checkChores(), s.checkFailovers(),
-		s.checkStalls(), s.checkHandsOff(), s.checkRoaming())
+	p = append(p, s.checkKeys()...)
+	return slices.Concat(p, s.checkChores(), s.checkFailovers())
 }
 
 // checkStaging checks what applies to a user's own cluster.
@@ -129,7 +146,7 @@ func (s *Scenario) checkStaging(nodes []string) []error {
 	if s.RoundTrip != 0 {
 		errs = append(errs, fmt.Errorf("round_trip %s: it needs a local cluster: use link_slow on the proxies", s.RoundTrip))
 	}
-	if s.isTrial() {
+	if s.Application.Given() {
 		errs = append(errs, errors.New("application: it needs a local cluster: use `healer chaos replay`"))
 	}
 	ends := slices.Clone(nodes)
@@ -177,27 +194,22 @@ func staging() []string {
 
 // check checks what applies to any cluster.
 func (s *Scenario) check(nodes []string) []error {
-	var errs []error
-	bad := func(field string, value any, remedy string) {
-		errs = append(errs, fmt.Errorf("%s %v: %s", field, value, remedy))
-	}
+	var errs problems
 	if !regexp.MustCompile(nameForm).MatchString(s.Name) {
-		bad("name", fmt.Sprintf("%q", s.Name), "use at most 63 of a-z, 0-9 and -")
+		errs.add("name", fmt.Sprintf("%q", s.Name), "use at most 63 of a-z, 0-9 and -")
 	}
-	if s.Length < 0 || s.Length > maxLength {
-		bad("length", s.Length, "use 0s to 24h")
-	}
+	errs.span("length", s.Length)
 	if err := s.Workload.Rates.Validate(); err != nil {
-		bad("workload.rates", "", err.Error())
+		errs.add("workload.rates", "", err.Error())
 	}
 	if s.Workload.Clients < 0 || s.Workload.Clients > 100 {
-		bad("workload.clients", s.Workload.Clients, "use 1 to 100, or none: true")
+		errs.add("workload.clients", s.Workload.Clients, "use 1 to 100, or none: true")
 	}
 	if s.Workload.Pace < 0 || s.Workload.LargeRows < 0 {
-		bad("workload", s.Workload, "use a pace and large_rows above zero")
+		errs.add("workload", s.Workload, "use a pace and large_rows above zero")
 	}
 	if len(s.Schedule) == 0 {
-		bad("schedule", "is empty", "give at least one fault")
+		errs.add("schedule", "is empty", "give at least one fault")
 	}
 	for i, e := range s.Schedule {
 		for _, err := range e.check(nodes) {
@@ -210,12 +222,11 @@ func (s *Scenario) check(nodes []string) []error {
 // check accepts a role instead of any node, because it is not known yet which node that
 // will be.
 func (e Event) check(nodes []string) []error {
-	var errs []error
-	if e.At < 0 || e.At > maxLength {
-		errs = append(errs, fmt.Errorf("at %s: use 0s to 24h", e.At))
-	}
-	if e.For < 0 || e.For > maxLength {
-		errs = append(errs, fmt.Errorf("for %s: use 0s to 24h", e.For))
+	var errs problems
+	errs.span("at", e.At)
+	errs.span("for", e.For)
+	if e.AwaitWrites && e.For == 0 {
+		errs.add("await_writes", true, "add for")
 	}
 	if e.Until != "" && (!known(e.Until) || e.For == 0) {
 		errs = append(errs, fmt.Errorf("until %q: use an event kind from docs/reference/events.md, and limit the wait with for", e.Until))

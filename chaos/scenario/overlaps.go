@@ -1,7 +1,6 @@
 package scenario
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -76,7 +75,7 @@ func (g *draw) awaitSuccessor() {
 // then confirm its commits.
 func (g *draw) holdWorkers() {
 	const lead = time.Second
-	hold := fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Node: g.nodes[0]}
+	hold := starved(g.nodes[0], "")
 	g.events = slices.DeleteFunc(g.events, func(e Event) bool {
 		return e.After == "" && e.Link == hold.Link && e.Node == hold.Node
 	})
@@ -127,7 +126,7 @@ func (g *draw) meanwhile(at time.Duration) {
 // loseFirst kills the first node's server, perhaps with its agent, while one node or all lack its last transactions.
 func (g *draw) loseFirst(at time.Duration) {
 	lag, away := g.between(400*time.Millisecond, 700*time.Millisecond), g.outage()
-	g.hit(at, lag+away, fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Node: g.nodes[0], Peer: pick(g, "", g.another())})
+	g.hit(at, lag+away, starved(g.nodes[0], pick(g, "", g.another())))
 	g.hit(at+lag, away, fault.Fault{Kind: pick(g, fault.NodeKill, fault.ServerKill), Node: g.nodes[0]})
 }
 
@@ -213,32 +212,10 @@ func (g *draw) successorDies() {
 	g.awaitSuccessor()
 	g.add(Event{
 		After: string(events.PrimaryChanged), At: time.Second, For: 10 * time.Second, Until: string(events.NodeRejoined),
-		Fault: fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Node: string(Primary), Peer: g.nodes[0]},
+		Fault: starved(string(Primary), g.nodes[0]),
 	})
 	g.add(Event{
 		After: string(events.NodeReturned), For: g.outage(), AwaitWrites: true,
 		Fault: fault.Fault{Kind: pick(g, fault.NodeKill, fault.ServerKill), Node: string(Primary)},
 	})
-}
-
-func (s *Scenario) checkOverlaps() (errs []error) {
-	stores := s.Writers == primaryWriter && s.Commit == quorumCommit && s.DDLTriggers
-	if s.Tutorial && !stores {
-		errs = append(errs, errors.New("tutorial true: add writers: primary, commit: quorum and ddl_triggers: true"))
-	}
-	if s.Tutorial && s.HasAbsence() {
-		errs = append(errs, errors.New("tutorial true: leave it out with long_absence and node_wipe"))
-	}
-	if s.Savepoints && !s.Primary {
-		errs = append(errs, errors.New("savepoints true: add primary: true"))
-	}
-	for i, e := range s.Schedule {
-		if e.Kind == fault.ApplyRefuse && !s.Tutorial {
-			errs = append(errs, fmt.Errorf("schedule[%d] %s: add tutorial: true", i, e.Fault))
-		}
-		if e.AwaitWrites && (!s.Primary || e.For == 0) {
-			errs = append(errs, fmt.Errorf("schedule[%d].await_writes true: add for, and primary: true", i))
-		}
-	}
-	return errs
 }

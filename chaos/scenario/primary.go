@@ -1,7 +1,6 @@
 package scenario
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -111,7 +110,7 @@ func (g *draw) besidePartition() {
 // failover loses the primary while one node or all lack its last transactions, and returns when it is back.
 func (g *draw) failover(at time.Duration) time.Duration {
 	lag, away := g.between(300*time.Millisecond, 600*time.Millisecond), g.between(2*time.Second, 3*time.Second)
-	g.hit(at, lag+away, fault.Fault{Kind: fault.LinkCut, Link: fault.Replication, Node: string(Primary), Peer: pick(g, "", "", string(Next), string(Third))})
+	g.hit(at, lag+away, starved(string(Primary), pick(g, "", "", string(Next), string(Third))))
 	return g.hit(at+lag, away, fault.Fault{Kind: pick(g, fault.NodeKill, fault.NodeKill, fault.ServerKill), Node: string(Primary)})
 }
 
@@ -164,33 +163,6 @@ func (g *draw) oneWay() {
 	g.hit(g.soon(), g.between(3500*time.Millisecond, 5*time.Second), fault.Fault{
 		Kind: fault.LinkCut, Link: pick(g, fault.All, fault.Agents, fault.Gossip), Node: string(Primary), Way: pick(g, fault.ToPeer, fault.FromPeer),
 	})
-}
-
-// checkPrimary also takes the other clients out of a scenario whose clients follow the primary.
-func (s *Scenario) checkPrimary() (errs []error) {
-	if s.Primary {
-		s.Workload.None = true
-		if s.HandsOff || s.Engine != "" || s.Verify || s.HealLinks || s.Readmit || s.Workload != (Workload{None: true}) {
-			errs = append(errs, fmt.Errorf("primary %t: leave out hands_off, engine, verify, heal_links, readmit and workload", s.Primary))
-		}
-	}
-	if s.Writers != "" && (!s.Primary && !s.isTrial() || s.Writers != allWriters && s.Writers != primaryWriter) {
-		errs = append(errs, fmt.Errorf("writers %q: use all or primary, with primary: true or an application", s.Writers))
-	}
-	takesCommit := s.Primary || s.Roaming || s.isTrial()
-	if s.Commit != "" && (!takesCommit || s.Commit != localCommit && s.Commit != quorumCommit) {
-		errs = append(errs, fmt.Errorf("commit %q: use local or quorum, with primary: true, roaming: true or an application", s.Commit))
-	}
-	if s.ListHosts && (s.isTrial() || s.Writers != primaryWriter || s.Commit != quorumCommit) {
-		errs = append(errs, fmt.Errorf("list_hosts %t: add writers: primary and commit: quorum", s.ListHosts))
-	}
-	needPrimary := []fault.Kind{fault.Switchover, fault.HAProxyReload, fault.AgentWipe, fault.Pause}
-	for i, e := range s.Schedule {
-		if !s.Primary && (slices.Contains(needPrimary, e.Kind) || e.absence() || e.placed()) {
-			errs = append(errs, fmt.Errorf("schedule[%d] %s: add primary: true", i, e.Fault))
-		}
-	}
-	return errs
 }
 
 // placed reports whether the fault names a node by its place beside the primary.

@@ -76,8 +76,7 @@ func (g *draw) roamAndDeploy(s *Scenario) {
 // lateLink delays the changes of the first node to the second. For counts from the proof, which takes twice the delay.
 func (g *draw) lateLink(e Event, ends []string) {
 	e.For = 2 * time.Second
-	e.Fault = fault.Fault{Kind: fault.LinkSlow, Link: fault.Replication, Node: ends[0], Peer: ends[1]}
-	e.Delay = g.between(1500*time.Millisecond, 3*time.Second)
+	e.Fault = delayed(ends[0], ends[1], g.between(1500*time.Millisecond, 3*time.Second))
 	g.add(e)
 }
 
@@ -115,28 +114,4 @@ func (g *draw) loseUnevenly(start Event, victim string, unsent bool) time.Durati
 	}
 	from(gone, fault.Fault{Kind: pick(g, fault.NodeKill, fault.NodeKill, fault.ServerKill)})
 	return back
-}
-
-// checkRoaming also takes the other clients out of such a scenario, unless it asks for those of HandsOff.
-func (s *Scenario) checkRoaming() (errs []error) {
-	if !s.Roaming {
-		return nil
-	}
-	if !s.DDLTriggers {
-		errs = append(errs, fmt.Errorf("roaming %t: add ddl_triggers: true", s.Roaming))
-	}
-	if s.Primary || s.Engine != "" || len(s.Expect.Lost) > 0 {
-		errs = append(errs, fmt.Errorf("roaming %t: leave out primary, engine and expect.lost", s.Roaming))
-	}
-	if s.Verify || s.HealLinks || s.Readmit {
-		errs = append(errs, fmt.Errorf("roaming %t: leave out verify, heal_links and readmit", s.Roaming))
-	}
-	if s.HandsOff {
-		return errs
-	}
-	s.Workload.None = true
-	if s.Workload != (Workload{None: true}) {
-		errs = append(errs, fmt.Errorf("roaming %t: leave out workload, or add hands_off: true", s.Roaming))
-	}
-	return errs
 }

@@ -56,7 +56,7 @@ func TestReleasesSurroundTheFaults(t *testing.T) {
 
 func TestRoamingMistakes(t *testing.T) {
 	for keys, want := range map[string]string{
-		"commit: quorum":                             "add ddl_triggers: true",
+		"commit: quorum":                             "roaming: it needs ddl_triggers",
 		"ddl_triggers: true\nprimary: true":          "leave out primary",
 		"ddl_triggers: true\nverify: true":           "leave out verify",
 		"ddl_triggers: true\nworkload: {clients: 2}": "leave out workload",

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"healer/chaos/fault"
+	"healer/chaos/internal/trial"
 	"healer/chaos/workload"
 )
 
@@ -65,7 +66,7 @@ type Scenario struct {
 	Savepoints bool `yaml:"savepoints,omitempty"`
 	// Application replaces all other clients by a user's own. The agents have that profile too, DDLTriggers, and
 	// the roles of Tutorial. Writers and Commit apply.
-	Application Application `yaml:"application,omitempty"`
+	Application trial.Commands `yaml:"application,omitempty"`
 	// Measure has what the agents of a local cluster use read before and after the run.
 	Measure bool `yaml:"measure,omitempty"`
 	// Length is how long the clients write at least; a longer schedule extends it.

@@ -1,7 +1,6 @@
 package scenario
 
 import (
-	"fmt"
 	"time"
 
 	"healer/chaos/fault"
@@ -37,21 +36,9 @@ func (g *draw) stall(s *Scenario) {
 	}
 	g.add(stop)
 	if g.dice.IntN(2) == 0 { // a link that is only slow must not be reported
-		g.add(Event{Fault: fault.Fault{Kind: fault.LinkSlow, Link: fault.Replication, Node: nodes[2], Peer: nodes[0], Delay: g.between(20*ms, 100*ms)}})
+		g.add(Event{Fault: delayed(nodes[2], nodes[0], g.between(20*ms, 100*ms))})
 	}
 	s.About, s.HealLinks, s.Afterwards = "a link stops while all nodes are up", true, 500*ms
 	s.Expect.Events = []string{string(events.LinkStalled), string(events.LinkRestored)}
 	g.workload = Workload{Pace: 100 * ms}
-}
-
-func (s *Scenario) checkStalls() (errs []error) {
-	if s.HealLinks && s.Engine != "" {
-		errs = append(errs, fmt.Errorf("heal_links with engine %s: leave it out: it needs PostgreSQL's own replication", s.Engine))
-	}
-	for i, e := range s.Schedule {
-		if e.Kind.NeedsHealLinks() && !s.HealLinks {
-			errs = append(errs, fmt.Errorf("schedule[%d].fault %s: add heal_links: true", i, e.Kind))
-		}
-	}
-	return errs
 }

@@ -2,23 +2,11 @@ package scenario
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"healer/chaos/fault"
 )
-
-// Application is a user's own, as shell commands. They run on this machine, with the variables that lead to a node.
-type Application struct {
-	// Setup runs once, on the first node. It may be empty.
-	Setup string `yaml:"setup,omitempty"`
-	// Client runs beside each node, or on the primary, and is started again when it ends.
-	Client string `yaml:"client,omitempty"`
-	// Check runs on each node at the end, and must exit 0. It may be empty.
-	Check string `yaml:"check,omitempty"`
-}
 
 // trial draws the faults for a user's application. Five seeds in a row have every plot.
 func (g *draw) trial(s *Scenario) {
@@ -60,24 +48,3 @@ func (g *draw) trial(s *Scenario) {
 		g.loseUnevenly(first, other, false)
 	}
 }
-
-// checkTrial also takes the other clients out of a scenario with a user's application, and lets its migrations be
-// recorded.
-func (s *Scenario) checkTrial() (errs []error) {
-	if !s.isTrial() {
-		return nil
-	}
-	s.Workload.None, s.DDLTriggers = true, true
-	if strings.TrimSpace(s.Application.Client) == "" {
-		errs = append(errs, errors.New("application.client is missing: give the command that writes"))
-	}
-	if s.HandsOff || s.Primary || s.Roaming || s.Tutorial || s.Engine != "" || s.Workload != (Workload{None: true}) {
-		errs = append(errs, errors.New("application: leave out hands_off, primary, roaming, tutorial, engine and workload"))
-	}
-	if s.Verify || s.HealLinks || s.Readmit || len(s.Expect.Lost) > 0 {
-		errs = append(errs, errors.New("application: leave out verify, heal_links, readmit and expect.lost"))
-	}
-	return errs
-}
-
-func (s *Scenario) isTrial() bool { return s.Application != Application{} }

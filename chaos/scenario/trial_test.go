@@ -3,11 +3,13 @@ package scenario
 import (
 	"strings"
 	"testing"
+
+	"healer/chaos/internal/trial"
 )
 
 // TestTrialDraws: five seeds in a row have every plot, and their files keep any command as it was typed.
 func TestTrialDraws(t *testing.T) {
-	app := Application{Setup: "psql -c \"SELECT 'ä: #'\"\n\tb\\c", Client: "true", Check: "- $x"}
+	app := trial.Commands{Setup: "psql -c \"SELECT 'ä: #'\"\n\tb\\c", Client: "true", Check: "- $x"}
 	for _, writers := range []string{"", allWriters, primaryWriter} {
 		d := Drawing{MinNodes: 3, MaxNodes: 5, Majors: []int{0}, Application: app, Writers: writers, Commit: quorumCommit}
 		plots := map[string]bool{}
@@ -34,7 +36,7 @@ func TestApplicationInAFile(t *testing.T) {
 	for file, want := range map[string]string{
 		"application: {setup: a}":                 "application.client is missing",
 		"application:\n  client:\n":               "application.client",
-		"application: {client: a}\nprimary: true": "application: leave out hands_off, primary",
+		"application: {client: a}\nprimary: true": "application: leave out primary",
 	} {
 		if _, err := Parse([]byte(head + file)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", file, err, want)

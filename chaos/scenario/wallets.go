@@ -1,7 +1,6 @@
 package scenario
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -83,16 +82,4 @@ func (g *draw) neverReturn(s *Scenario, victim string) {
 		g.events[i].For = 0
 	}
 	s.Expect = Expect{Lost: []string{victim}, Events: []string{string(events.RecoveryVerified)}}
-}
-
-// checkWallets also takes the other clients out of a hands-off scenario on Spock.
-func (s *Scenario) checkWallets() (errs []error) {
-	s.Workload.None = true
-	if s.Workload != (Workload{None: true}) {
-		errs = append(errs, errors.New("hands_off with engine spock: leave out workload"))
-	}
-	if s.Rivals || s.DDLTriggers || s.Readmit {
-		errs = append(errs, errors.New("hands_off with engine spock: leave out rivals, ddl_triggers and readmit"))
-	}
-	return errs
 }

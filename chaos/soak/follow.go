@@ -15,9 +15,7 @@ import (
 	"healer/chaos/internal/oneserver"
 	"healer/chaos/report"
 	"healer/chaos/scenario"
-	"healer/chaos/workload"
 	"healer/events"
-	"healer/internal/concurrent/beat"
 	"healer/internal/lab/localcluster"
 	"healer/planner"
 )
@@ -27,8 +25,6 @@ type followers struct {
 	*run
 	clients *oneserver.App
 	history oneserver.History
-	// silent is why they have not written after the last fault.
-	silent error
 }
 
 func prepareFollowers(ctx context.Context, r *run) (application, error) {
@@ -36,44 +32,35 @@ func prepareFollowers(ctx context.Context, r *run) (application, error) {
 	defer cancel()
 	port, err := r.lab.StartHAProxy(ctx)
 	if err == nil && r.s.Tutorial {
-		err = localcluster.Await(ctx, r.telling(r.firstServes))
+		err = r.await(ctx, r.firstServes)
 	}
 	if err != nil {
 		return nil, err
 	}
-	o := oneserver.Options{Port: port, Nodes: r.nodes(), Seed: r.s.Seed, OneWriter: r.s.Writers == "primary", Quorum: r.s.Commit == "quorum"}
+	o := oneserver.Options{Port: port, Run: r.scene(), OneWriter: r.s.Writers == "primary", Quorum: r.s.Commit == "quorum"}
 	o.Savepoints = r.s.Savepoints
 	if r.s.ListHosts {
 		o.Hosts = r.lab.AllHosts()
 	}
 	clients, err := oneserver.Prepare(ctx, o)
-	if err != nil {
-		return nil, err
-	}
-	return &followers{run: r, clients: clients}, nil
+	return &followers{run: r, clients: clients}, err
 }
 
 func (f *followers) start(ctx context.Context) error {
 	f.lim.Vain = max(f.lim.Vain, f.lim.Patience) // a host that has just been started takes a while to return
-	f.clients.Start(context.WithoutCancel(ctx), f.out.Run.Start)
+	f.write(ctx, f.clients.Clients(f.out.Run.Start))
 	f.line.place, f.line.writes = f.place, f.resumed
 	return nil
 }
 
 func (f *followers) outlast(ctx context.Context) { f.silent = f.resumed(ctx) }
 
-func (f *followers) stop(context.Context) {
-	if f.line != nil { // they were started
-		f.clients.Stop()
-	}
-}
-
 func (f *followers) describe(line *report.Result) map[string]any {
 	h := f.history
 	line.Writers, line.Commit = cmp.Or(f.s.Writers, "all"), f.s.Commit
-	line.Transactions, line.Moves, line.Unsent = len(h.Transactions), len(h.Moves), h.Unsent()
-	line.Acknowledged, line.Lost, line.PauseMS = h.Acknowledged(), h.Lost(), h.Pause().Milliseconds()
-	line.AtOnce, line.Rebuilt = atOnce(f.out.Run.Faults), rebuilt(f.out.Run.Events)
+	line.Transactions, line.Moves, line.PauseMS = len(h.Transactions), len(h.Moves), h.Pause().Milliseconds()
+	line.Acknowledged, line.Unsent, line.Lost = h.Count()
+	line.AtOnce = atOnce(f.out.Run.Faults)
 	return map[string]any{"application.json": h}
 }
 
@@ -111,8 +98,8 @@ func (f *followers) place(next fault.Fault) fault.Fault {
 // resumed waits until the clients of the primary write again, and returns why they do not.
 func (f *followers) resumed(ctx context.Context) error {
 	since := time.Since(f.out.Run.Start)
-	wrote := f.telling(func(context.Context) error { return f.clients.WroteSince(since) })
-	if err := localcluster.AwaitWithin(ctx, f.lim.Settle, wrote); err != nil {
+	wrote := func(context.Context) error { return f.clients.WroteSince(since) }
+	if err := f.await(ctx, wrote); err != nil {
 		return errors.Join(err, f.whyNoWrites(ctx))
 	}
 	return nil
@@ -149,41 +136,24 @@ func rebuilt(all []events.Event) (nodes []string) {
 func (f *followers) judge(ctx context.Context) {
 	since := time.Now()
 	f.settle(ctx)
-	for _, outage := range f.line.outages {
+	for _, outage := range f.line.outages.All() {
 		f.violate("available", "%s", outage)
 	}
-	if f.silent != nil {
-		f.violate("resumed", "after the last fault had ended: %v", f.silent)
-	}
 	h := &f.history
-	*h = f.clients.Stop()
-	h.Faults = f.line.faults()
-	survivors := slices.DeleteFunc(f.nodes(), func(n workload.Node) bool { return slices.Contains(f.s.Expect.Lost, n.Name) })
-	equal := f.telling(func(ctx context.Context) (err error) {
-		ctx, cancel := context.WithTimeout(ctx, f.lim.Patience)
-		defer cancel()
-		h.Ends, err = oneserver.Read(ctx, survivors)
+	err := f.poll(ctx, f.lim.Settle+comparing-time.Since(since), f.patiently(func(ctx context.Context) (err error) {
+		*h, err = f.clients.Read(ctx, f.survivors())
 		if err == nil && !h.Equal() {
 			err = errors.New("the nodes differ")
 		}
 		return err
-	})
-	err := equal(ctx)
-	for err != nil && time.Since(since) < f.lim.Settle+comparing && beat.Sleep(ctx, time.Second) {
-		err = equal(ctx)
-	}
-	f.out.status = f.statusText(ctx)
-	if strings.Contains(f.out.status, question) {
-		f.out.Run.NeedsPerson = append(f.out.Run.NeedsPerson, question)
-	}
-	if !h.Equal() && strings.Contains(f.out.status, oneserver.Namespace+".") {
-		f.out.Run.NeedsPerson = append(f.out.Run.NeedsPerson, "named_rows")
+	}))
+	h.Faults = f.line.faults()
+	if said := f.hearQuestions(ctx, question); !h.Equal() && strings.Contains(said, oneserver.Namespace+".") {
+		f.needs(namedRows)
 	}
 	if h.Ends == nil {
 		f.violate("settled", "the clients' tables cannot be read: %v", cmp.Or(err, ctx.Err()))
 		return
 	}
-	for _, v := range oneserver.Judge(*h) {
-		f.violate(v.Checker, "%s", v.Detail)
-	}
+	f.found(oneserver.Judge(*h)...)
 }

@@ -1,7 +1,6 @@
 package soak
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -12,8 +11,8 @@ import (
 	"healer/chaos/fault"
 	"healer/chaos/history"
 	"healer/chaos/internal/app"
+	"healer/chaos/internal/ledger"
 	"healer/chaos/report"
-	"healer/internal/concurrent/beat"
 )
 
 const (
@@ -23,17 +22,16 @@ const (
 	question = "duplicate_undecided"
 	// unconverted is the reason with which it names rows that may have a value from before a release.
 	unconverted = "schema_unconverted"
+	// namedRows stands for a status that names wrong rows for another reason.
+	namedRows = "named_rows"
 	// inDoubt begins the remedy that comes with their keys.
 	inDoubt = "check these rows"
-	// maxWrong is how many wrong rows are reported one by one.
-	maxWrong = 10
 )
 
 // everyday runs package app beside the ordinary clients.
 type everyday struct {
 	ordinary
-	app    *app.App
-	record app.Record
+	app *app.App
 }
 
 func prepareEveryday(ctx context.Context, r *run) (application, error) {
@@ -44,8 +42,9 @@ func (e *everyday) start(ctx context.Context) (err error) {
 	if err := e.ordinary.start(ctx); err != nil {
 		return err
 	}
-	o := app.Options{Nodes: e.nodes(), Seed: e.s.Seed, Start: e.out.Run.Start, Rivals: e.s.Rivals}
-	e.app, err = app.Start(context.WithoutCancel(ctx), o)
+	var clients []func(context.Context)
+	e.app, clients, err = app.New(ctx, e.scene(), e.s.Rivals)
+	e.write(ctx, clients)
 	e.line.world = struct {
 		fault.World
 		fault.Application
@@ -54,53 +53,43 @@ func (e *everyday) start(ctx context.Context) (err error) {
 	return err
 }
 
-func (e *everyday) stop(ctx context.Context) {
-	if e.app != nil {
-		e.record = e.app.Stop()
-	}
-	e.ordinary.stop(ctx)
-}
-
 func (e *everyday) describe(*report.Result) map[string]any {
-	return map[string]any{"application.json": e.record}
+	if e.app == nil { // it was not started
+		return nil
+	}
+	return map[string]any{"application.json": e.app.Record()}
 }
 
 // judge waits until the cluster is healthy and the application's rows are right. Then, or when the time
 // is up, each row must be as its last writer left it, or be named in the status.
 func (e *everyday) judge(ctx context.Context) {
-	end := time.Now().Add(e.lim.Settle + comparing)
-	var wrong []app.Wrong
-	rests := e.telling(func(ctx context.Context) (err error) {
-		wrong, err = e.wrongRows(ctx)
-		if err == nil && len(wrong) > 0 {
+	var wrong, unnamed []app.Wrong
+	var said string
+	_ = e.poll(ctx, e.lim.Settle+comparing, func(ctx context.Context) error { // the last look counts in any case
+		wrong = e.wrongRows(ctx)
+		err := e.lab.Healthy(ctx)
+		if len(wrong) > 0 {
 			err = fmt.Errorf("%d rows are wrong, such as %s", len(wrong), wrong[0])
 		}
-		return cmp.Or(err, e.lab.Healthy(ctx))
-	})
-	for rests(ctx) != nil && time.Now().Before(end) && beat.Sleep(ctx, time.Second) {
-		said := e.statusText(ctx)
-		if e.s.Rivals && strings.Contains(said, question) {
+		said = e.statusText(ctx)
+		unnamed = slices.DeleteFunc(slices.Clone(wrong), func(w app.Wrong) bool { return names(said, w) })
+		if err != nil && e.s.Rivals && strings.Contains(said, question) {
 			e.answer(ctx)
+		} else if strings.Contains(said, inDoubt) && len(unnamed) == 0 {
+			return nil // only a person ends that
 		}
-		if strings.Contains(said, inDoubt) && !slices.ContainsFunc(wrong, func(w app.Wrong) bool { return !names(said, w) }) {
-			break // only a person ends that
-		}
-	}
-	said := e.statusText(ctx)
-	e.out.status = said
-	unnamed := slices.DeleteFunc(slices.Clone(wrong), func(w app.Wrong) bool { return names(said, w) })
+		return err
+	})
 	if strings.Contains(said, unconverted) { // also if the rows happen to be right: only a person can tell
-		e.out.Run.NeedsPerson = []string{unconverted}
+		e.needs(unconverted)
 	} else if len(unnamed) < len(wrong) {
-		e.out.Run.NeedsPerson = []string{"named_rows"}
+		e.needs(namedRows)
 	}
-	for i, w := range unnamed {
-		if i == maxWrong {
-			e.violate("converged", "and %d more", len(unnamed)-i)
-			break
-		}
-		e.violate("converged", "%s", w)
+	var details []string
+	for _, w := range unnamed {
+		details = append(details, w.String())
 	}
+	e.found(ledger.Violations("converged", details)...)
 }
 
 // unlisted matches a report of more rows in doubt than a status lists.
@@ -114,26 +103,20 @@ func names(status string, w app.Wrong) bool {
 	})
 }
 
-func (e *everyday) wrongRows(ctx context.Context) ([]app.Wrong, error) {
+func (e *everyday) wrongRows(ctx context.Context) []app.Wrong {
 	ctx, cancel := context.WithTimeout(ctx, e.lim.Patience)
 	defer cancel()
-	var all []app.State
-	for _, n := range e.nodes() {
-		s, err := app.Read(ctx, n)
-		if err != nil {
-			return []app.Wrong{{Detail: err.Error()}}, err
-		}
-		all = append(all, s)
+	all, err := e.app.Read(ctx)
+	if err != nil {
+		return []app.Wrong{{Detail: err.Error()}}
 	}
-	return app.Judge(e.record, all), nil
+	return app.Judge(e.app.Record(), all)
 }
 
 // answer chooses between rivals, as the operator. If the command fails, the question stays and is answered again.
 func (r *run) answer(ctx context.Context) {
 	node := r.lab.Names()[0]
-	if d := (history.Decision{Code: question, Node: node, For: node}); !slices.Contains(r.out.Run.Decisions, d) {
-		r.out.Run.Decisions = append(r.out.Run.Decisions, d)
-	}
+	r.decided(history.Decision{Code: question, Node: node, For: node}, "--keep")
 	ctx, cancel := context.WithTimeout(ctx, r.lim.Settle)
 	defer cancel()
 	if err := r.lab.Operate(ctx, node, "link", "heal", "--keep", node, "--yes"); err != nil {

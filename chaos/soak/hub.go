@@ -5,12 +5,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 
 	"healer/chaos/fault"
 	"healer/chaos/scenario"
 	"healer/events"
+	"healer/executor"
 )
 
 // hub receives events as they happen, so that faults can wait for them.
@@ -31,28 +33,13 @@ type moment struct {
 
 func newHub() *hub { return &hub{roles: map[scenario.Role]string{}, more: make(chan struct{})} }
 
-// entry has the fields that are used of a journal entry and of a plan.
-type entry struct {
-	Event string `json:"event"`
-	Agent string `json:"agent"`
-	Node  string `json:"node"`
-	Plan  *struct {
-		Source string `json:"source"`
-	} `json:"plan"`
-	Step *struct {
-		Kind   string `json:"kind"`
-		Node   string `json:"node"`
-		Target string `json:"target"`
-	} `json:"step"`
-}
-
 // add adds an event.
 func (h *hub) add(e events.Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	name := string(e.Kind())
 	if e.Kind() == events.JournalEntry {
-		var x entry
+		var x executor.Entry
 		if json.Unmarshal(e.Data, &x) != nil {
 			return
 		}
@@ -68,7 +55,7 @@ func (h *hub) add(e events.Event) {
 			h.setRole(scenario.Source, x.Step.Node)
 			h.setRole(scenario.Laggard, x.Step.Target)
 		}
-		name = "step " + x.Step.Kind
+		name = "step " + string(x.Step.Kind)
 	} else {
 		h.events = append(h.events, e)
 		if strings.HasPrefix(name, "recovery.") {
@@ -76,9 +63,7 @@ func (h *hub) add(e events.Event) {
 			h.setRole(scenario.Actor, e.Source[strings.LastIndexByte(e.Source, '/')+1:])
 		}
 	}
-	roles := map[scenario.Role]string{}
-	maps.Copy(roles, h.roles)
-	h.seen = append(h.seen, moment{name, roles})
+	h.seen = append(h.seen, moment{name, maps.Clone(h.roles)})
 	close(h.more)
 	h.more = make(chan struct{})
 }
@@ -89,42 +74,40 @@ func (h *hub) setRole(r scenario.Role, node string) {
 	}
 }
 
-// await returns the first moment of a name; false when ctx ends before.
-func (h *hub) await(ctx context.Context, name string) (moment, bool) {
-	for from := 0; ; {
+// until waits until cond holds or ctx ends, and reports which. It calls cond under the lock, after every event.
+func (h *hub) until(ctx context.Context, cond func() bool) bool {
+	for {
 		h.mu.Lock()
-		seen, more := h.seen, h.more
+		holds, more := cond(), h.more
 		h.mu.Unlock()
-		for ; from < len(seen); from++ {
-			if seen[from].name == name {
-				return seen[from], true
-			}
+		if holds {
+			return true
 		}
 		select {
 		case <-more:
 		case <-ctx.Done():
-			return moment{}, false
+			return false
 		}
 	}
+}
+
+// await returns the first moment of a name; false when ctx ends before.
+func (h *hub) await(ctx context.Context, name string) (first moment, came bool) {
+	came = h.until(ctx, func() bool {
+		i := slices.IndexFunc(h.seen, func(m moment) bool { return m.name == name })
+		if i >= 0 {
+			first = h.seen[i]
+		}
+		return i >= 0
+	})
+	return first, came
 }
 
 // awaitAll waits until all expected events have come; it returns those that are missing
 // when ctx ends.
 func (h *hub) awaitAll(ctx context.Context, x scenario.Expect) []string {
-	for {
-		h.mu.Lock()
-		received, more := h.events, h.more
-		h.mu.Unlock()
-		missing := x.Missing(received)
-		if len(missing) == 0 {
-			return nil
-		}
-		select {
-		case <-more:
-		case <-ctx.Done():
-			return missing
-		}
-	}
+	h.until(ctx, func() bool { return len(x.Missing(h.events)) == 0 })
+	return x.Missing(h.all())
 }
 
 // checkStream returns an error if a received event is not among these.

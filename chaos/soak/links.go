@@ -3,36 +3,38 @@ package soak
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"healer/api"
 	"healer/chaos/fault"
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 	"healer/internal/concurrent/beat"
 )
 
-// askAgents records once a second which agents call the cluster healthy, until stop is called. stop may
-// be called again.
-func (r *run) askAgents(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	start, answers := r.out.Run.Start, make([][]history.Healthy, len(r.lab.Names()))
-	var asking sync.WaitGroup
-	for i, node := range r.lab.Names() {
-		asking.Go(func() {
-			for beat.Sleep(ctx, time.Second) {
-				asked := time.Since(start)
-				if s, err := r.lab.Cluster().Status(ctx, node); err == nil && s.State == api.Healthy {
-					answers[i] = append(answers[i], history.Healthy{Agent: node, Asked: asked, At: time.Since(start)})
-				}
-			}
-		})
+// askEach calls ask for every node at once. When collect is called, it ends them and returns what they have returned.
+func askEach[T any](ctx context.Context, nodes []string, ask func(ctx context.Context, node string) []T) (collect func() []T) {
+	var answers session.Log[T]
+	var askers []func(context.Context)
+	for _, node := range nodes {
+		askers = append(askers, func(ctx context.Context) { answers.Add(ask(ctx, node)...) })
 	}
-	return func() {
-		cancel()
-		asking.Wait()
-		r.out.Run.Healthy = slices.Concat(answers...)
+	stop := session.Start(ctx, askers)
+	return func() []T {
+		stop()
+		return answers.All()
 	}
+}
+
+// healthOf records once a second whether an agent calls the cluster healthy.
+func (r *run) healthOf(ctx context.Context, node string) (all []history.Healthy) {
+	for start := r.out.Run.Start; beat.Sleep(ctx, time.Second); {
+		asked := time.Since(start)
+		if s, err := r.lab.Cluster().Status(ctx, node); err == nil && s.State == api.Healthy {
+			all = append(all, history.Healthy{Agent: node, Asked: asked, At: time.Since(start)})
+		}
+	}
+	return all
 }
 
 // duplicates judges the rows of the fault duplicate_key, which no client knows of.

@@ -48,9 +48,14 @@ func (r *run) decide(node, code string) {
 	if r.s.Seed%2 == 0 || code == check.RowsUndecided {
 		d.For = slices.DeleteFunc(r.survivors(), func(n string) bool { return n == node })[0]
 	}
+	r.decided(d, answers()[code])
+}
+
+// decided records a decision once, however often the operator has to give it with that flag.
+func (r *run) decided(d history.Decision, flag string) {
 	if !slices.Contains(r.out.Run.Decisions, d) {
 		r.out.Run.Decisions = append(r.out.Run.Decisions, d)
-		r.log("%s  %s: the operator readmits %s with %s %s", since(r.out.Run.Start), code, node, answers()[code], d.For)
+		r.log("%s  %s of %s: the operator answers %s %s", since(r.out.Run.Start), d.Code, d.Node, flag, d.For)
 	}
 }
 

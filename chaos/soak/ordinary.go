@@ -18,16 +18,26 @@ type ordinary struct {
 func prepareOrdinary(_ context.Context, r *run) (application, error) { return &ordinary{run: r}, nil }
 
 func (o *ordinary) start(ctx context.Context) (err error) {
+	ctx = context.WithoutCancel(ctx)
 	w := o.s.Workload
-	o.work, err = workload.Start(context.WithoutCancel(ctx), workload.Options{
+	o.work, err = workload.Start(ctx, workload.Options{
 		Clients: w.Clients, Pace: w.Pace, LargeRows: w.LargeRows, Rates: cmp.Or(w.Rates, defaultRates()),
-		Seed: o.s.Seed, Start: o.out.Run.Start, Nodes: o.nodes(),
+		Seed: o.s.Seed, Start: o.out.Run.Start, Nodes: o.scene().Nodes,
+	})
+	if err != nil {
+		return err
+	}
+	o.stops = append(o.stops, func() {
+		ctx, cancel := context.WithTimeout(ctx, o.lim.Settle)
+		defer cancel()
+		got := o.work.Stop(ctx)
+		o.out.Run.Transactions, o.out.Run.Samples = got.Transactions, got.Samples
 	})
 	o.line.world = struct {
 		fault.World
 		fault.Application
 	}{o.lab, o.work}
-	return err
+	return nil
 }
 
 // defaultRates are those of a scenario that names none. They include the tables with a foreign key, so
@@ -36,17 +46,6 @@ func defaultRates() workload.Rates {
 	r := workload.DefaultRates()
 	r.Buy, r.Amend, r.Expire = 8, 5, 2
 	return r
-}
-
-func (o *ordinary) stop(ctx context.Context) {
-	if o.work == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, o.lim.Settle)
-	defer cancel()
-	got := o.work.Stop(ctx)
-	o.out.Run.Transactions, o.out.Run.Samples = got.Transactions, got.Samples
-	o.work = nil
 }
 
 func (*ordinary) outlast(context.Context)                {}

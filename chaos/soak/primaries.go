@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
-	"sync"
 	"time"
 
 	"healer/internal/concurrent/beat"
@@ -26,24 +24,7 @@ type reign struct {
 	from, until time.Duration
 }
 
-// watchPrimaries asks each agent for /primary, as a load balancer does, until stop is called. That
-// reports two primaries at once as violations.
-func (r *run) watchPrimaries(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	reigns := make([][]reign, len(r.lab.Names()))
-	var asking sync.WaitGroup
-	for i, node := range r.lab.Names() {
-		asking.Go(func() { reigns[i] = r.reignsOf(ctx, node) })
-	}
-	return func() {
-		cancel()
-		asking.Wait()
-		for _, detail := range overlaps(slices.Concat(reigns...)) {
-			r.violate("one_primary", "%s", detail)
-		}
-	}
-}
-
+// reignsOf asks an agent for /primary, as a load balancer does.
 func (r *run) reignsOf(ctx context.Context, node string) (all []reign) {
 	client := &http.Client{Transport: &http.Transport{}, Timeout: r.lim.Patience}
 	defer client.CloseIdleConnections()

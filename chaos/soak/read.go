@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"healer/chaos/fault"
-	"healer/chaos/history"
+	"healer/chaos/internal/session"
 	"healer/chaos/snapshot"
 	"healer/chaos/workload"
 	"healer/events"
@@ -36,7 +36,12 @@ func (r *run) servers(ctx context.Context) error {
 	}}
 	r.out.Run.Servers = nil
 	for _, n := range r.survivors() {
-		s, err := r.server(ctx, reader, n)
+		conn, err := r.lab.Mesh().Node(n).Connect(ctx)
+		if err != nil {
+			return err
+		}
+		defer session.Hangup(conn)
+		s, err := reader.Server(ctx, n, conn)
 		if err != nil {
 			return err
 		}
@@ -48,11 +53,9 @@ func (r *run) servers(ctx context.Context) error {
 // events reads the stream when it has all events that were received: these arrive a
 // moment before the stream has them.
 func (r *run) events(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, r.lim.Settle)
-	defer cancel()
 	var stream []events.Event
 	read := false
-	err := localcluster.Await(ctx, func(ctx context.Context) error {
+	err := localcluster.AwaitWithin(ctx, r.lim.Settle, func(ctx context.Context) error {
 		all, err := r.lab.Past(ctx)
 		if err != nil {
 			return err
@@ -63,24 +66,10 @@ func (r *run) events(ctx context.Context) error {
 		}
 		return r.hub.checkStream(all)
 	})
-	r.out.Run.Events = nil
-	for _, e := range stream {
-		if !r.past[e.ID] {
-			r.out.Run.Events = append(r.out.Run.Events, e)
-		}
-	}
+	r.out.Run.Events = slices.DeleteFunc(stream, func(e events.Event) bool { return r.past[e.ID] })
 	if read && err != nil {
 		r.log("judged all the same: %v", err)
 		return nil
 	}
 	return err
-}
-
-func (r *run) server(ctx context.Context, reader snapshot.Reader, node string) (history.Server, error) {
-	conn, err := r.lab.Mesh().Node(node).Connect(ctx)
-	if err != nil {
-		return history.Server{}, err
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	return reader.Server(ctx, node, conn)
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"healer/api"
-	"healer/chaos/history"
 	"healer/chaos/internal/roaming"
 	"healer/chaos/report"
 )
@@ -18,7 +17,7 @@ const fencedRows = "fenced_rows"
 // awaitReleases waits until the releases of the roaming clients have committed, and returns when the last fault or
 // release has ended. The clients then slow down, which makes the rest of the run cheaper.
 func (r *roamers) awaitReleases(ctx context.Context, lastFault time.Duration) time.Duration {
-	err := r.poll(ctx, time.Now().Add(healthyWithin), func(context.Context) (err error) {
+	err := r.poll(ctx, healthyWithin, func(context.Context) (err error) {
 		r.attempts, err = r.clients.Released()
 		return err
 	})
@@ -51,11 +50,10 @@ func (r *roamers) orDoubts(healthy func(context.Context) error) func(context.Con
 	return func(ctx context.Context) error {
 		err := healthy(ctx)
 		r.doubted = ""
-		if err == nil {
-			since = time.Now()
-			return nil
+		said := ""
+		if err != nil {
+			said = r.doubts(ctx)
 		}
-		said := r.doubts(ctx)
 		if said == "" {
 			since = time.Now()
 		}
@@ -73,9 +71,7 @@ func (r *roamers) judgeReleases(ctx context.Context) {
 	if roaming.OnlyFenced(r.doubted, r.history.LateWrites(r.attempts)) {
 		r.out.Run.NeedsPerson = []string{fencedRows}
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.lim.Patience)
-	defer cancel()
-	if err := r.sameShape(ctx); err != nil {
+	if err := r.patiently(r.sameShape)(ctx); err != nil {
 		r.violate("release", "%v", err)
 	}
 }
@@ -86,7 +82,7 @@ func (r *roamers) sameShape(ctx context.Context) error {
 
 func (r *roamers) countReleases(line *report.Result) {
 	for _, a := range r.attempts {
-		if a.Outcome == history.Committed {
+		if a.Committed() {
 			line.Releases++
 		} else {
 			line.Retries++

@@ -41,13 +41,11 @@ func (r *run) settled(ctx context.Context) error {
 	if len(r.out.Violations) > 0 || len(r.out.Run.NeedsPerson) > 0 {
 		return nil // the application has waited long enough
 	}
-	rest, cancel := context.WithTimeout(ctx, r.lim.Settle)
-	defer cancel()
 	at := r.lab.Healthy
 	if len(r.s.Expect.Lost) > 0 {
 		at = r.concluded
 	}
-	if err := localcluster.Await(rest, r.orPerson(r.telling(r.operating(at)))); err != nil || len(r.out.Run.NeedsPerson) > 0 {
+	if err := r.await(ctx, r.orPerson(r.operating(at))); err != nil || len(r.out.Run.NeedsPerson) > 0 {
 		return err
 	}
 	// An agent's status may be healthy, or refused, before the event about it is
@@ -61,6 +59,20 @@ func (r *run) settled(ctx context.Context) error {
 	equal, cancel := context.WithTimeout(ctx, r.lim.Settle)
 	defer cancel()
 	return r.lab.Mesh().WaitCaughtUp(equal, r.survivors()...)
+}
+
+// await waits for a condition for as long as the cluster may take to settle.
+func (r *run) await(ctx context.Context, cond func(context.Context) error) error {
+	return localcluster.AwaitWithin(ctx, r.lim.Settle, r.telling(cond))
+}
+
+// patiently limits one try of a condition that reads the servers.
+func (r *run) patiently(cond func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, r.lim.Patience)
+		defer cancel()
+		return cond(ctx)
+	}
 }
 
 // telling returns a condition that says now and then why it does not hold yet.
@@ -100,9 +112,7 @@ func (r *run) compared(ctx context.Context) error {
 	if !r.s.Verify || len(r.s.Expect.Lost) > 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.lim.Settle)
-	defer cancel()
-	return localcluster.Await(ctx, func(ctx context.Context) error {
+	return r.await(ctx, func(ctx context.Context) error {
 		all, err := r.lab.Past(ctx)
 		if err != nil {
 			return err
@@ -142,8 +152,9 @@ func (r *run) concluded(context.Context) error {
 	return nil
 }
 
-// poll tries a condition until it holds, and begins no further try after the deadline.
-func (r *run) poll(ctx context.Context, deadline time.Time, cond func(context.Context) error) error {
+// poll tries a condition until it holds, and begins no further try after the limit.
+func (r *run) poll(ctx context.Context, limit time.Duration, cond func(context.Context) error) error {
+	deadline := time.Now().Add(limit)
 	cond = r.telling(cond)
 	err := cond(ctx)
 	for err != nil && beat.Sleep(ctx, pollHealth) && time.Now().Before(deadline) {
@@ -152,7 +163,7 @@ func (r *run) poll(ctx context.Context, deadline time.Time, cond func(context.Co
 	return err
 }
 
-// statusText returns the statuses of all agents that answer, as JSON with one value a line.
+// statusText returns the statuses of all agents that answer, as JSON with one value a line. A run that is kept has the last ones.
 func (r *run) statusText(ctx context.Context) string {
 	var text strings.Builder
 	out := json.NewEncoder(&text)
@@ -162,5 +173,17 @@ func (r *run) statusText(ctx context.Context) string {
 			_ = out.Encode(s) // it has just been decoded
 		}
 	}
-	return text.String()
+	r.out.status = text.String()
+	return r.out.status
+}
+
+// hearQuestions records which of these questions to a person the statuses have, and returns the statuses.
+func (r *run) hearQuestions(ctx context.Context, codes ...string) string {
+	said := r.statusText(ctx)
+	for _, code := range codes {
+		if strings.Contains(said, code) {
+			r.needs(code)
+		}
+	}
+	return said
 }

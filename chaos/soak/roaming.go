@@ -72,9 +72,9 @@ func prepareRoamers(_ context.Context, r *run) (application, error) { return &ro
 
 func (r *roamers) start(ctx context.Context) error {
 	r.lim.Vain = max(r.lim.Vain, healthyWithin/2) // for a rejoin under load
-	r.clients = roaming.Start(context.WithoutCancel(ctx), roaming.Options{
-		Nodes: r.nodes(), Quorum: r.s.Commit == "quorum", Seed: r.s.Seed, Start: r.out.Run.Start, Agents: r.agents(),
-	})
+	var clients []func(context.Context)
+	r.clients, clients = roaming.New(roaming.Options{Run: r.scene(), Quorum: r.s.Commit == "quorum", Agents: r.agents()})
+	r.write(ctx, clients)
 	if !r.s.HandsOff { // whose application would get the releases
 		r.line.world = struct {
 			fault.World
@@ -84,18 +84,12 @@ func (r *roamers) start(ctx context.Context) error {
 	return nil
 }
 
-func (r *roamers) stop(context.Context) {
-	if r.clients != nil {
-		r.clients.Stop()
-	}
-}
-
 func (r *roamers) describe(line *report.Result) map[string]any {
 	c := r.history.Count()
 	line.Commit = cmp.Or(r.s.Commit, "local")
 	line.Transactions += c.Transactions
 	line.Acknowledged, line.Handovers, line.Moves = c.Acknowledged, c.Handovers, c.Moves
-	line.HealthyMS, line.Rebuilt = r.healthyAfter.Milliseconds(), rebuilt(r.out.Run.Events)
+	line.HealthyMS = r.healthyAfter.Milliseconds()
 	r.countReleases(line)
 	return map[string]any{"roaming.json": r.history, "releases.json": r.attempts}
 }
@@ -109,28 +103,24 @@ func (r *roamers) outlast(ctx context.Context) {
 	lastFault = r.awaitReleases(ctx, lastFault)
 	since := r.out.Run.Start.Add(lastFault)
 	healthy := r.orDoubts(r.lab.Healthy)
-	err := r.poll(ctx, since.Add(healthyWithin), func(ctx context.Context) error {
+	err := r.poll(ctx, healthyWithin-time.Since(since), func(ctx context.Context) error {
 		return errors.Join(r.clients.WroteSince(lastFault), healthy(ctx))
 	})
 	r.healthyAfter = time.Since(since)
-	r.out.status = r.statusText(ctx)
 	if err != nil {
 		r.violate("under_load", "%s after the last fault had ended: %v", healthyWithin, err)
 		r.out.Run.NeedsPerson = check.NeedsPerson(r.hub.all())
-		for _, code := range []string{question, unconverted} {
-			if strings.Contains(r.out.status, code) {
-				r.out.Run.NeedsPerson = append(r.out.Run.NeedsPerson, code)
-			}
-		}
+		r.hearQuestions(ctx, question, unconverted)
 		r.doubted = "" // more is amiss
 		return
 	}
+	r.statusText(ctx)
 	if r.doubted != "" {
-		r.out.Run.NeedsPerson = []string{unconverted}
+		r.needs(unconverted)
 	} else if err := r.settleRivals(ctx); err != nil {
 		r.violate("under_load", "the planted duplicate: %v", err)
 	}
-	if err := r.poll(ctx, time.Now().Add(r.lim.Settle), r.wroteEnough); err != nil {
+	if err := r.poll(ctx, r.lim.Settle, r.wroteEnough); err != nil {
 		r.violate("under_load", "%v", err)
 	}
 }
@@ -145,7 +135,7 @@ func (r *roamers) settleRivals(ctx context.Context) error {
 	if err := r.clients.PlantRivals(ctx); err != nil {
 		return err
 	}
-	return r.poll(ctx, time.Now().Add(healthyWithin), func(ctx context.Context) error {
+	return r.poll(ctx, healthyWithin, func(ctx context.Context) error {
 		if strings.Contains(r.statusText(ctx), question) {
 			r.answer(ctx)
 		}
@@ -172,9 +162,7 @@ func (r *roamers) judge(ctx context.Context) {
 		limit = releaseTime
 	}
 	var found []check.Violation
-	err := r.poll(ctx, time.Now().Add(limit), func(ctx context.Context) (err error) {
-		ctx, cancel := context.WithTimeout(ctx, r.lim.Patience)
-		defer cancel()
+	err := r.poll(ctx, limit, r.patiently(func(ctx context.Context) (err error) {
 		r.history, err = r.clients.Read(ctx)
 		if err != nil {
 			return err
@@ -185,10 +173,10 @@ func (r *roamers) judge(ctx context.Context) {
 			return nil
 		}
 		return fmt.Errorf("the rows of %d clients are wrong", len(found))
-	})
+	}))
 	if err != nil && len(found) == 0 {
 		r.violate("settled", "%v", err)
 	}
-	r.out.Violations = append(r.out.Violations, found...)
+	r.found(found...)
 	r.judgeReleases(ctx)
 }

@@ -12,12 +12,12 @@ import (
 	"healer/chaos/fault"
 	"healer/chaos/history"
 	"healer/chaos/internal/chaoslab"
+	"healer/chaos/internal/ledger"
 	"healer/chaos/internal/userapp"
 	"healer/chaos/scenario"
 	"healer/chaos/workload"
 	"healer/internal/concurrent/beat"
 	"healer/internal/lab/localcluster"
-	"healer/internal/lab/localpg"
 )
 
 // Outcome is the result of a run.
@@ -79,14 +79,20 @@ type run struct {
 	past map[string]bool // events of earlier runs
 	line *timeline
 	out  Outcome
+	// silent is why the clients have not written after the last fault.
+	silent error
+	// stops end the clients.
+	stops []func()
 	// rested is set once settle has been called.
 	rested bool
 }
 
 func (r *run) run(ctx context.Context) (err error) {
-	defer r.stopWriting(context.WithoutCancel(ctx))
-	if err := r.prepare(ctx); err != nil {
+	defer r.stopWriting()
+	if err := r.prepare(ctx); errors.Is(err, userapp.ErrCommand) { // a new cluster would not help
 		return err
+	} else if err != nil {
+		return fmt.Errorf("%w: %w", errNotReady, err)
 	}
 	r.out.before = r.measure(ctx)
 	defer func() { r.out.after = r.measure(ctx) }()
@@ -107,79 +113,65 @@ func (r *run) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	defer func() { err = errors.Join(err, r.end(context.WithoutCancel(ctx))) }()
-	stopAsking := r.askAgents(ctx)
-	defer stopAsking()
+	defer func() { // also after an interruption
+		r.stopWriting()
+		err = errors.Join(err, r.line.heal(context.WithoutCancel(ctx)))
+	}()
+	healthy := askEach(ctx, r.lab.Names(), r.healthOf)
+	defer healthy()
 	if !r.s.Roaming && !hasWallets(r.s) { // whose clients need no primary
-		defer r.watchPrimaries(ctx)()
+		reigns := askEach(ctx, r.lab.Names(), r.reignsOf)
+		defer func() { r.found(ledger.Violations("one_primary", overlaps(reigns()))...) }()
 	}
 	r.line.run(ctx, r.s.Schedule, r.lim.Vain)
 	if !beat.Sleep(ctx, max(r.s.Afterwards, time.Until(r.out.Run.Start.Add(r.s.Length)))) {
 		return context.Cause(ctx)
 	}
-	r.out.Skipped, _ = r.line.notMade()
+	r.out.Skipped = r.line.skipped.All()
 	if len(r.out.Skipped) > 0 {
 		r.log("not made: %s", strings.Join(r.out.Skipped, "; "))
 	}
-	_, troubles := r.line.notMade()
-	if err := errors.Join(append(troubles, r.line.heal(ctx, r.s.Expect.Lost...))...); err != nil {
+	if err := r.line.heal(ctx, r.s.Expect.Lost...); err != nil {
 		return err
 	}
-	stopAsking()
+	r.out.Run.Healthy = healthy()
 	for _, a := range r.out.apps {
 		a.outlast(ctx)
 	}
 	return r.judge(ctx)
 }
 
-// prepare readies the cluster and the applications. If that fails, a new cluster may help, unless a user's command is
-// at fault.
+// prepare readies the cluster and the applications.
 func (r *run) prepare(ctx context.Context) error {
-	err := r.reset(ctx)
+	if err := r.reset(ctx); err != nil {
+		return err
+	}
 	for _, kind := range applicationKinds(r.s) {
-		if err == nil {
-			err = r.add(ctx, kind)
+		a, err := kind.prepare(ctx, r)
+		if err != nil {
+			return err
 		}
-	}
-	if err == nil {
-		err = r.begin(ctx)
-	}
-	if err != nil && !errors.Is(err, userapp.ErrCommand) {
-		return fmt.Errorf("%w: %w", errNotReady, err)
-	}
-	return err
-}
-
-func (r *run) add(ctx context.Context, kind applicationKind) error {
-	a, err := kind.prepare(ctx, r)
-	if a != nil {
 		r.out.apps = append(r.out.apps, a)
 	}
-	return err
+	return r.begin(ctx)
 }
 
 // reset takes back the migrations of the last run, waits for a healthy cluster and empties the tables.
 func (r *run) reset(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.lim.Settle)
 	defer cancel()
-	mesh := r.lab.Mesh()
 	if !hasWallets(r.s) { // whose cluster is new, and would replicate the DDL
-		for _, n := range mesh.Names() {
-			if err := mesh.Exec(ctx, n, workload.Revert); err != nil {
-				return err
-			}
+		if err := r.lab.ExecAll(ctx, workload.Revert); err != nil {
+			return err
 		}
 	}
-	if err := localcluster.Await(ctx, r.telling(r.lab.Healthy)); err != nil {
-		return err
-	}
-	if err := errors.Join(r.lab.WaitStandbys(ctx), r.awaitTriggers(ctx)); err != nil {
+	if err := r.await(ctx, r.ready); err != nil {
 		return err
 	}
 	if handsOff(r.s) { // whose cluster is new
 		return nil
 	}
-	tables := append(workload.Tables(mesh.Names()...), workload.Namespace+".purchase", workload.Namespace+".line")
+	tables := append(workload.Tables(r.lab.Names()...), workload.Namespace+".purchase", workload.Namespace+".line")
 	return r.stock(ctx, "truncate "+strings.Join(tables, ", "))
 }
 
@@ -194,15 +186,12 @@ func (r *run) stock(ctx context.Context, sql string) error {
 func (r *run) begin(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.lim.Settle)
 	defer cancel()
-	mesh := r.lab.Mesh()
-	if err := mesh.WaitCaughtUp(ctx); err != nil {
+	if err := r.lab.Mesh().WaitCaughtUp(ctx); err != nil {
 		return err
 	}
 	if r.s.Engine == fault.Spock { // whose crashed servers would truncate once more
-		for _, n := range mesh.Names() {
-			if err := mesh.Exec(ctx, n, "checkpoint"); err != nil {
-				return err
-			}
+		if err := r.lab.ExecAll(ctx, "checkpoint"); err != nil {
+			return err
 		}
 	}
 	past, err := r.lab.Past(ctx)
@@ -213,39 +202,16 @@ func (r *run) begin(ctx context.Context) error {
 	return err
 }
 
-// awaitTriggers waits until every node records its schema changes, if the scenario asks for that.
-func (r *run) awaitTriggers(ctx context.Context) error {
-	if !r.s.DDLTriggers {
-		return nil
+// ready returns nil if the cluster is healthy, and has the standbys and the event triggers of the scenario.
+func (r *run) ready(ctx context.Context) error {
+	err := r.lab.Healthy(ctx)
+	if err == nil && r.s.DDLTriggers {
+		err = localcluster.Recording(ctx, r.lab.Mesh())
 	}
-	return localcluster.Await(ctx, r.telling(func(ctx context.Context) error {
-		for _, n := range r.nodes() {
-			if active, err := localpg.Value[bool](ctx, n.On, `select healer_ddl.active()`); !active {
-				return errors.Join(fmt.Errorf("the event triggers that replicate DDL did not become active on %s in time; see its agent's log", n.Name), err)
-			}
-		}
-		return nil
-	}))
-}
-
-func (r *run) nodes() (all []workload.Node) {
-	for _, s := range r.lab.Mesh().Nodes() {
-		all = append(all, workload.Node{Name: s.Name(), On: s})
+	if err != nil {
+		return err
 	}
-	return all
-}
-
-// stopWriting ends the clients; it may be called again.
-func (r *run) stopWriting(ctx context.Context) {
-	for _, a := range r.out.apps {
-		a.stop(ctx)
-	}
-}
-
-// end heals everything, also after an interrupted run.
-func (r *run) end(ctx context.Context) error {
-	r.stopWriting(ctx)
-	return r.line.heal(ctx)
+	return r.lab.WaitStandbys(ctx)
 }
 
 // releaseTime is how long a lock may remain that an agent is about to release: that is no
@@ -254,11 +220,14 @@ const releaseTime = 5 * time.Second
 
 // judge waits until the cluster is at rest, reads everything, and calls the checkers.
 func (r *run) judge(ctx context.Context) error {
-	r.stopWriting(ctx)
+	r.stopWriting()
 	for _, a := range r.out.apps {
 		a.judge(ctx)
 	}
 	r.settle(ctx)
+	if r.silent != nil {
+		r.violate("resumed", "after the last fault had ended: %v", r.silent)
+	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -278,16 +247,21 @@ func (r *run) judge(ctx context.Context) error {
 			break
 		}
 	}
-	r.out.Violations = append(r.out.Violations, found...)
+	r.found(found...)
 	r.out.Healings, r.out.RTO = check.Healings(*x), check.RTO(*x)
 	r.duplicates(ctx)
 	r.expect()
 	return nil
 }
 
+func (r *run) found(all ...check.Violation) { r.out.Violations = append(r.out.Violations, all...) }
+
 func (r *run) violate(checker, format string, args ...any) {
-	r.out.Violations = append(r.out.Violations, check.Violation{Checker: checker, Detail: fmt.Sprintf(format, args...)})
+	r.found(check.Violation{Checker: checker, Detail: fmt.Sprintf(format, args...)})
 }
+
+// needs records why a person is needed.
+func (r *run) needs(code string) { r.out.Run.NeedsPerson = append(r.out.Run.NeedsPerson, code) }
 
 // expect checks the scenario's own expectations.
 func (r *run) expect() {

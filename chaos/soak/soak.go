@@ -1,7 +1,6 @@
 package soak
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -14,6 +13,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"healer/chaos/check"
@@ -23,6 +23,8 @@ import (
 	"healer/chaos/report"
 	"healer/chaos/scenario"
 	"healer/chaos/workload"
+	"healer/config"
+	"healer/internal/setup/initial"
 )
 
 // Options say how many runs to make, and which.
@@ -89,10 +91,7 @@ func Soak(ctx context.Context, o Options) (Totals, error) {
 		} else if line.Trouble != "" {
 			t.Troubled++
 		}
-		if err := o.Told(line); err != nil {
-			return t, err
-		}
-		if err := k.reduce(ctx, s, line); err != nil {
+		if err := k.tell(ctx, s, line); err != nil {
 			return t, err
 		}
 	}
@@ -118,13 +117,10 @@ func Play(ctx context.Context, o Options, s *scenario.Scenario) (report.Result, 
 	k := &labCache{o: o}
 	defer k.close()
 	line, err := k.play(ctx, s)
-	if err == nil {
-		err = o.Told(line)
+	if err != nil {
+		return line, err
 	}
-	if err == nil {
-		err = k.reduce(ctx, s, line)
-	}
-	return line, err
+	return line, k.tell(ctx, s, line)
 }
 
 // labCache has the lab of the last run, as long as it can be used again.
@@ -190,7 +186,7 @@ func (k *labCache) start(ctx context.Context, s *scenario.Scenario) error {
 	k.lab, err = chaoslab.Start(ctx, chaoslab.Options{
 		Nodes: s.Nodes, Majors: s.PG, Engine: s.Engine, Settings: settings(s), Program: k.o.Program, Dir: dir, Env: k.o.Env, Log: k.o.Log,
 		Epoch: s.Epoch, Schema: schema, Conf: workload.Settings(), Standbys: s.Standbys(), FailoverGrace: s.FailoverGrace, OwnRoles: s.HealLinks, Front: s.Primary,
-		Tutorial: s.Tutorial || isTrial(s),
+		Tutorial: s.Tutorial || s.Application.Given(),
 	})
 	return err
 }
@@ -202,12 +198,7 @@ func (k *labCache) draw(ctx context.Context, seed uint64) (*scenario.Scenario, e
 	if d.Failovers || d.Stalls {
 		return d.Draw(seed), nil // any machine can make these faults
 	}
-	like := &scenario.Scenario{Engine: d.Engine, Verify: d.Verify, HandsOff: d.HandsOff, DDLTriggers: d.Deploys, Epoch: d.Epoch(seed)}
-	like.Nodes, like.PG = d.Size(seed)
-	if d.Primary || d.Roaming || d.Application.Client != "" {
-		like = d.Draw(seed) // for its settings
-	}
-	l, err := k.get(ctx, like)
+	l, err := k.get(ctx, d.Draw(seed)) // for its settings
 	if err != nil {
 		return nil, err
 	}
@@ -221,7 +212,7 @@ func (k *labCache) play(ctx context.Context, s *scenario.Scenario) (report.Resul
 	if ctx.Err() != nil {
 		return line, context.Cause(ctx) // the result is due to the interruption
 	}
-	if err != nil || !unsettled(line) && !isTrial(s) { // whose report is wanted in any case
+	if err != nil || !unsettled(line) && !s.Application.Given() { // whose report is wanted in any case
 		return line, err
 	}
 	line.Kept = filepath.Join(k.o.Keep, s.Name)
@@ -240,9 +231,12 @@ func unsettled(line report.Result) bool {
 // longOutage is a time without writes that the length of the drawn faults does not explain.
 const longOutage = 15 * time.Second
 
-// reduce searches for a shorter schedule that violates one of the same promises, and
+// tell passes a result on. It then searches for a shorter schedule that violates one of the same promises, and
 // stores it with the data of the failure.
-func (k *labCache) reduce(ctx context.Context, s *scenario.Scenario, failed report.Result) error {
+func (k *labCache) tell(ctx context.Context, s *scenario.Scenario, result report.Result) error {
+	if err := k.o.Told(result); err != nil {
+		return err
+	}
 	r := reducer{runs: k.o.Trials, out: k.o.Out, play: func(ctx context.Context, c *scenario.Scenario) (report.Result, error) {
 		_, line, err := k.once(ctx, c)
 		if unsettled(line) {
@@ -250,11 +244,11 @@ func (k *labCache) reduce(ctx context.Context, s *scenario.Scenario, failed repo
 		}
 		return line, err
 	}}
-	short := r.reduce(ctx, s, failed.Violations)
+	short := r.reduce(ctx, s, result.Violations)
 	if len(short.Schedule) == len(s.Schedule) {
 		return nil
 	}
-	path := filepath.Join(failed.Kept, "reduced.yaml")
+	path := filepath.Join(result.Kept, "reduced.yaml")
 	fmt.Fprintf(k.o.Out, "  reduced to %d of %d faults: %s\n", len(short.Schedule), len(s.Schedule), path)
 	return write(path, short)
 }
@@ -285,7 +279,7 @@ func (k *labCache) once(ctx context.Context, s *scenario.Scenario) (Outcome, rep
 			Seed: s.Seed, Name: s.Name, Engine: s.Engine, Nodes: s.Nodes, Faults: []string{}, Violations: []check.Violation{},
 			Epoch: s.Epoch, DDLTriggers: s.DDLTriggers, RoundTripMS: s.RoundTrip.Milliseconds(), NeedsPerson: out.Run.NeedsPerson, Decisions: out.Run.Decisions,
 			RTOMS: out.RTO, Healings: out.Healings, Transactions: len(out.Run.Transactions), TookMS: time.Since(begin).Milliseconds(), Load: chaoslab.Load(), Skipped: out.Skipped,
-			UsedBefore: out.before, UsedAfter: out.after,
+			UsedBefore: out.before, UsedAfter: out.after, Rebuilt: rebuilt(out.Run.Events),
 		}
 		out.files = map[string]any{}
 		for _, a := range out.apps {
@@ -325,8 +319,9 @@ func keep(dir string, s *scenario.Scenario, out Outcome, line report.Result, l *
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return err
 	}
-	errs := []error{write(filepath.Join(dir, "scenario.yaml"), s)}
-	files := map[string]any{"run.json": out.Run, "result.json": line}
+	var html strings.Builder
+	errs := []error{write(filepath.Join(dir, "scenario.yaml"), s), page(s, out, line).Write(&html), l.KeepFiles(dir)}
+	files := map[string]any{"run.json": out.Run, "result.json": line, "report.html": html.String()}
 	maps.Copy(files, out.files)
 	if handsOff(s) {
 		files["statuses.json"] = out.status
@@ -338,26 +333,11 @@ func keep(dir string, s *scenario.Scenario, out Outcome, line report.Result, l *
 		}
 		errs = append(errs, err, os.WriteFile(filepath.Join(dir, name), b, 0o600))
 	}
-	errs = append(errs, writePage(filepath.Join(dir, "report.html"), s, out, line))
-	if l == nil {
-		return errors.Join(errs...)
-	}
-	if said := l.Operated(); said != nil {
-		errs = append(errs, os.WriteFile(filepath.Join(dir, "operator.log"), said, 0o600))
-	}
-	if said := l.HAProxyLog(); said != "" {
-		errs = append(errs, os.WriteFile(filepath.Join(dir, "haproxy.log"), []byte(said), 0o600))
-	}
-	for _, n := range l.Names() {
-		errs = append(errs, copyFile(l.Mesh().Node(n).LogFile(), filepath.Join(dir, n+".server.log")),
-			copyFile(l.Cluster().Agent(n).Log(), filepath.Join(dir, n+".agent.log")))
-	}
 	return errors.Join(errs...)
 }
 
-// writePage writes the run as an HTML page.
-func writePage(path string, s *scenario.Scenario, out Outcome, line report.Result) error {
-	var b bytes.Buffer
+// page returns the HTML page of a run that is kept.
+func page(s *scenario.Scenario, out Outcome, line report.Result) report.Page {
 	p := report.Page{
 		Title: "Chaos run " + s.Name, Run: out.Run, Violations: line.Violations, Skipped: line.Skipped,
 		Facts: [][2]string{
@@ -365,11 +345,11 @@ func writePage(path string, s *scenario.Scenario, out Outcome, line report.Resul
 			{"Nodes", fmt.Sprint(line.Nodes)},
 			{"PostgreSQL", line.PostgreSQL()},
 			{"Began (the logs may begin with earlier runs of these servers)", out.Run.Start.UTC().Format(time.RFC3339Nano)},
-			{"The same faults again", "healer chaos replay " + filepath.Join(filepath.Dir(path), "scenario.yaml")},
+			{"The same faults again", "healer chaos replay " + filepath.Join(line.Kept, "scenario.yaml")},
 		},
 	}
 	if line.Application != nil {
-		p.Facts = append(line.Application.Verdict(), p.Facts...)
+		p.Facts = append(line.Application.Lines(), p.Facts...)
 	}
 	if line.Load > 0 {
 		p.Facts = append(p.Facts, [2]string{"Load of the machine at its end", fmt.Sprint(line.Load)})
@@ -377,27 +357,23 @@ func writePage(path string, s *scenario.Scenario, out Outcome, line report.Resul
 	if line.Trouble != "" {
 		p.Facts = append(p.Facts, [2]string{"Not judged", line.Trouble})
 	}
-	if err := p.Write(&b); err != nil {
-		return err
-	}
-	return os.WriteFile(path, b.Bytes(), 0o600)
-}
-
-func copyFile(from, to string) error {
-	b, err := os.ReadFile(from)
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(to, b, 0o600)
+	return p
 }
 
 // handsOff reports whether the agents have that profile, under an application that needs a new cluster.
-func handsOff(s *scenario.Scenario) bool { return s.HandsOff || s.Primary || s.Roaming || isTrial(s) }
+func handsOff(s *scenario.Scenario) bool {
+	return s.HandsOff || s.Primary || s.Roaming || s.Application.Given()
+}
 
-// settings are the lines of the cluster's file that a scenario asks for.
+// settings are the lines of the cluster's file that a scenario asks for. With the profile, they begin as in `healer init`.
 func settings(s *scenario.Scenario) (lines string) {
 	if handsOff(s) {
-		lines += "profile: hands_off\n"
+		for line := range strings.Lines(initial.Settings(config.Engine(cmp.Or(s.Engine, fault.Native)))) {
+			setting, _, _ := strings.Cut(line, "#")
+			if s.DDLTriggers || !strings.HasPrefix(setting, "ddl_triggers:") {
+				lines += strings.TrimSpace(setting) + "\n"
+			}
+		}
 	}
 	if s.Writers == "primary" { // the other value is the default, and older agents refuse the key
 		lines += "writers: primary\n"
@@ -405,10 +381,7 @@ func settings(s *scenario.Scenario) (lines string) {
 	if s.Commit != "" {
 		lines += "commit: " + s.Commit + "\n"
 	}
-	if s.DDLTriggers {
-		lines += "ddl_triggers: true\n"
-	}
-	if s.Tutorial || isTrial(s) {
+	if s.Tutorial || s.Application.Given() {
 		lines += "schema: {trust: [app]}\nslots: {max_bytes: 10GiB}\n"
 		if s.Writers == "primary" {
 			lines += "roles: {follow: true}\n"

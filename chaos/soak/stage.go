@@ -2,7 +2,6 @@ package soak
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"healer/chaos/fault"
@@ -52,10 +51,8 @@ func Stage(ctx context.Context, g *Site, s *scenario.Scenario) (Staged, error) {
 	t := newTimeline(chaoslab.WithDoors(g.World, s.LinkOf), start, h, g.Log)
 	t.run(ctx, s.Schedule, DefaultLimits().Vain)
 	beat.Sleep(ctx, time.Until(start.Add(s.Length)))
-	skipped, troubles := t.notMade()
-	// Heal everything in any case.
-	err = errors.Join(append(troubles, t.heal(context.WithoutCancel(ctx)))...)
-	out := Staged{Faults: t.faults(), Skipped: skipped}
+	err = t.heal(context.WithoutCancel(ctx))
+	out := Staged{Faults: t.faults(), Skipped: t.skipped.All()}
 	if err == nil {
 		g.Rest(ctx)
 		wait, cancel := context.WithTimeout(ctx, g.Patience)

@@ -7,13 +7,13 @@ import (
 	"maps"
 	"slices"
 	"sort"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"healer/chaos/fault"
 	"healer/chaos/history"
+	"healer/chaos/internal/session"
 	"healer/chaos/scenario"
 	"healer/internal/concurrent/beat"
 )
@@ -37,10 +37,9 @@ type timeline struct {
 	// together is the record of the combined effect of all faults in force, beyond that
 	// of each.
 	together *history.FaultRecord
-	skipped  []string
-	troubles []error
-	// outages has the faults that have awaited writes in vain. It is complete when run returns.
-	outages []string
+	// outages has the faults that have awaited writes in vain.
+	skipped, outages session.Log[string]
+	troubles         session.Log[error]
 }
 
 // struck is a fault that is in force.
@@ -68,24 +67,18 @@ const (
 func (t *timeline) run(ctx context.Context, events []scenario.Event, patience time.Duration) {
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var timed, all sync.WaitGroup
+	var timed, triggered sync.WaitGroup
 	for _, e := range events {
-		all.Add(1)
+		group := &triggered
 		if e.After == "" {
-			timed.Add(1)
+			group = &timed
 		}
-		go func() {
-			defer all.Done()
-			if e.After == "" {
-				defer timed.Done()
-			}
-			t.one(ctx, waiting, e)
-		}()
+		group.Go(func() { t.one(ctx, waiting, e) })
 	}
 	timed.Wait()
 	timer := time.AfterFunc(patience, cancel)
 	defer timer.Stop()
-	all.Wait()
+	triggered.Wait()
 }
 
 // one makes one fault. waiting limits the wait for its event.
@@ -141,9 +134,7 @@ func (t *timeline) awaitWrites(ctx context.Context, f fault.Fault) {
 		}
 	}
 	if err := t.writes(ctx); err != nil {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.outages = append(t.outages, fmt.Sprintf("a majority ran during %s, but %v", f, err))
+		t.outages.Add(fmt.Sprintf("a majority ran during %s, but %v", f, err))
 	}
 }
 
@@ -160,13 +151,13 @@ func (t *timeline) inject(ctx context.Context, f fault.Fault) *struck {
 	t.mu.Lock()
 	s.fault.On, s.record.Made = s.made.Node, time.Since(t.start)
 	s.record.Note, s.record.Planted, s.record.Rewritten = s.made.Proof, s.made.Planted, s.made.Rewritten
+	t.harmLocked()
 	t.mu.Unlock()
-	t.harm()
 	switch {
 	case errors.Is(err, fault.ErrMoot):
 		t.skip(f, err.Error())
 	case err != nil:
-		t.trouble(err)
+		t.troubles.Add(err)
 	}
 	if err != nil {
 		t.end(context.WithoutCancel(ctx), s)
@@ -183,7 +174,7 @@ func (t *timeline) claim(s *struck) bool {
 	for other := range t.active {
 		for _, r := range s.fault.Strikes() {
 			if slices.Contains(other.fault.Strikes(), r) {
-				t.skipped = append(t.skipped, fmt.Sprintf("%s: %s is in force", s.fault.Fault, other.fault.Fault))
+				t.skip(s.fault.Fault, other.fault.String()+" is in force")
 				return false
 			}
 		}
@@ -203,9 +194,8 @@ func (t *timeline) end(ctx context.Context, s *struck) {
 	ctx, cancel := context.WithTimeout(ctx, healLimit)
 	defer cancel()
 	began := time.Since(t.start)
-	err := s.made.Heal(ctx)
-	if err != nil {
-		t.trouble(err)
+	if err := s.made.Heal(ctx); err != nil {
+		t.troubles.Add(err)
 		return
 	}
 	t.mu.Lock()
@@ -218,11 +208,10 @@ func (t *timeline) end(ctx context.Context, s *struck) {
 }
 
 // heal ends every fault that is in force, except those of nodes that are to stay lost. It
-// can be called again.
+// returns all that could not be made or healed, once, and can be called again.
 func (t *timeline) heal(ctx context.Context, but ...string) error {
 	t.mu.Lock()
 	left := slices.Collect(maps.Keys(t.active))
-	t.troubles = nil
 	t.mu.Unlock()
 	var all sync.WaitGroup
 	for _, s := range left {
@@ -231,18 +220,11 @@ func (t *timeline) heal(ctx context.Context, but ...string) error {
 		}
 	}
 	all.Wait()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return errors.Join(t.troubles...)
+	defer func() { t.troubles = session.Log[error]{} }()
+	return errors.Join(t.troubles.All()...)
 }
 
-// harm records the combined effect of the faults in force.
-func (t *timeline) harm() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.harmLocked()
-}
-
+// harmLocked records the combined effect of the faults in force.
 func (t *timeline) harmLocked() {
 	var faults []fault.Struck
 	single := map[string]bool{}
@@ -269,17 +251,7 @@ func (t *timeline) harmLocked() {
 	}
 }
 
-func (t *timeline) skip(f fault.Fault, why string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.skipped = append(t.skipped, f.String()+": "+why)
-}
-
-func (t *timeline) trouble(err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.troubles = append(t.troubles, err)
-}
+func (t *timeline) skip(f fault.Fault, why string) { t.skipped.Add(f.String() + ": " + why) }
 
 // faults returns the records, in the order of time.
 func (t *timeline) faults() []history.FaultRecord {
@@ -311,13 +283,6 @@ func atOnce(all []history.FaultRecord) (most int) {
 	return most
 }
 
-func (t *timeline) notMade() ([]string, []error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return slices.Clone(t.skipped), slices.Clone(t.troubles)
-}
-
 func since(start time.Time) string {
-	s := time.Since(start).Round(time.Millisecond).String()
-	return strings.Repeat(" ", max(0, 8-len(s))) + s
+	return fmt.Sprintf("%8s", time.Since(start).Round(time.Millisecond))
 }

@@ -36,8 +36,8 @@ func TestAwaitWrites(t *testing.T) {
 				{For: 2 * time.Second, AwaitWrites: true, Fault: f},
 				{At: time.Second, For: 5 * time.Second, Fault: f},
 			}, time.Second)
-			if !asked || len(line.outages) != outages || len(line.active) > 0 {
-				t.Errorf("asked: %t; outages: %q; %d faults are left", asked, line.outages, len(line.active))
+			if !asked || len(line.outages.All()) != outages || len(line.active) > 0 {
+				t.Errorf("asked: %t; outages: %q; %d faults are left", asked, line.outages.All(), len(line.active))
 			}
 		})
 	}

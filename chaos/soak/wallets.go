@@ -40,8 +40,9 @@ func prepareWallets(ctx context.Context, r *run) (application, error) {
 }
 
 func (p *purses) start(ctx context.Context) error {
-	o := wallets.Options{Nodes: p.nodes(), Lost: p.s.Expect.Lost, Seed: p.s.Seed, Start: p.out.Run.Start}
-	p.wallets = wallets.Start(context.WithoutCancel(ctx), o)
+	var clients []func(context.Context)
+	p.wallets, clients = wallets.New(p.scene(), p.s.Expect.Lost)
+	p.write(ctx, clients)
 	p.line.world = struct {
 		fault.World
 		*wallets.App
@@ -50,12 +51,6 @@ func (p *purses) start(ctx context.Context) error {
 }
 
 func (*purses) outlast(context.Context) {}
-
-func (p *purses) stop(context.Context) {
-	if p.wallets != nil {
-		p.wallets.Stop()
-	}
-}
 
 func (p *purses) describe(line *report.Result) map[string]any {
 	line.Transactions = len(p.history.Transactions)
@@ -79,8 +74,8 @@ func (p *purses) judge(ctx context.Context) {
 	var last finding
 	var unrest error
 	changed := time.Now()
-	_ = p.poll(ctx, changed.Add(p.lim.Settle), func(ctx context.Context) error { // the last look counts in any case
-		unrest = p.lookAtWallets(ctx)
+	_ = p.poll(ctx, p.lim.Settle, func(ctx context.Context) error { // the last look counts in any case
+		unrest = p.patiently(p.lookAtWallets)(ctx)
 		v := p.verdict
 		now := finding{rests: unrest == nil, undecided: errors.Is(unrest, errUndecided), right: len(v.Violations) == 0}
 		if now != last {
@@ -91,32 +86,30 @@ func (p *purses) judge(ctx context.Context) {
 		}
 		return fmt.Errorf("%d rows are wrong; %w", len(v.Wrong), cmp.Or(unrest, errors.New("the cluster is at rest")))
 	})
-	p.out.status = p.statusText(ctx)
+	p.statusText(ctx)
 	switch {
 	case last.undecided:
-		p.out.Run.NeedsPerson = []string{check.RowsUndecided}
+		p.needs(check.RowsUndecided)
 	case !last.rests:
 		p.out.Run.NeedsPerson = check.NeedsPerson(p.hub.all())
 		p.violate("settled", "%s after the last write: %v", p.lim.Settle, unrest)
 	case !last.right:
 		p.violate("unreported", "%d rows are wrong, and no status says so", len(p.verdict.Wrong))
 	}
-	p.out.Violations = append(p.out.Violations, p.verdict.Violations...)
+	p.found(p.verdict.Violations...)
 	if faults := p.line.faults(); !repairsRows(faults) {
-		p.out.Violations = append(p.out.Violations, wallets.JudgeReads(p.history, exposed(faults))...)
+		p.found(wallets.JudgeReads(p.history, exposed(faults))...)
 	}
 }
 
 // lookAtWallets judges the wallets as they are now, and returns why the cluster is not at rest.
 func (p *purses) lookAtWallets(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, p.lim.Patience)
-	defer cancel()
 	unrest := p.survivorsRest(ctx)
 	var inDoubt []string
 	if errors.Is(unrest, errUndecided) {
 		inDoubt = exposed(p.line.faults())
 	}
-	p.history, err = p.wallets.Read(ctx)
+	p.history, err = p.wallets.Read(ctx, p.survivors())
 	p.verdict = wallets.Judge(p.history, inDoubt)
 	return cmp.Or(err, unrest)
 }

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,32 +94,24 @@ func (o *Options) complete() error {
 	if err := o.Rates.Validate(); err != nil {
 		return err
 	}
-	for _, f := range []struct {
-		name  string
-		value *int
-		or    int
-	}{{"clients", &o.Clients, 2}, {"rows", &o.Rows, 200}, {"large_rows", &o.LargeRows, 400}} {
-		if *f.value == 0 {
-			*f.value = f.or
-		}
-		if *f.value < 0 {
-			return fmt.Errorf("workload: %s is %d: use a number above zero", f.name, *f.value)
-		}
-	}
-	for _, f := range []struct {
-		name  string
-		value *time.Duration
-		or    time.Duration
-	}{{"pace", &o.Pace, 10 * time.Millisecond}, {"op_limit", &o.OpLimit, 5 * time.Second}, {"sampling", &o.Sampling, 50 * time.Millisecond}} {
-		if *f.value == 0 {
-			*f.value = f.or
-		}
-		if *f.value < 0 {
-			return fmt.Errorf("workload: %s is %s: use a duration above zero", f.name, *f.value)
-		}
-	}
 	if o.Start.IsZero() {
 		o.Start = time.Now()
+	}
+	return cmp.Or(
+		orDefault("clients", &o.Clients, 2),
+		orDefault("rows", &o.Rows, 200),
+		orDefault("large_rows", &o.LargeRows, 400),
+		orDefault("pace", &o.Pace, 10*time.Millisecond),
+		orDefault("op_limit", &o.OpLimit, 5*time.Second),
+		orDefault("sampling", &o.Sampling, 50*time.Millisecond),
+	)
+}
+
+// orDefault gives an option that is zero its default, and refuses one below.
+func orDefault[T int | time.Duration](name string, value *T, standard T) error {
+	*value = cmp.Or(*value, standard)
+	if *value < 0 {
+		return fmt.Errorf("workload: %s is %v: use a value above zero", name, *value)
 	}
 	return nil
 }

@@ -70,18 +70,11 @@ func (t *transaction) perform(ctx context.Context, do body) (history.Outcome, er
 	if t.prepare {
 		return t.twoPhases(ctx)
 	}
-	tag, err := t.conn.Exec(ctx, "commit")
-	switch {
-	case err == nil && tag.String() != "COMMIT":
-		return history.Failed, fmt.Errorf("the server answered %s to COMMIT", tag)
-	case err == nil:
-		return history.Committed, nil
-	case session.Refused(err):
-		return history.Failed, err
-	default:
+	outcome, err := session.Commit(ctx, t.conn)
+	if outcome == history.Unknown {
 		t.leave(ctx)
-		return history.Unknown, err
 	}
+	return outcome, err
 }
 
 func (t *transaction) before(ctx context.Context, do body) error {

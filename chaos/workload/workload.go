@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/jackc/pgx/v5"
+
 	"healer/chaos/history"
 	"healer/chaos/internal/session"
 )
@@ -93,15 +95,12 @@ func (w *Workload) count(node string, outcomes ...history.Outcome) (n int) {
 func ready(ctx context.Context, n Node, o Options) error {
 	ctx, cancel := context.WithTimeout(ctx, o.OpLimit)
 	defer cancel()
-	conn, err := n.On.Connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer session.Hangup(conn)
 	var prepared int
 	var there bool
-	err = conn.QueryRow(ctx, `select current_setting('max_prepared_transactions')::int, to_regclass($1) is not null`,
-		scrap(n.Name)).Scan(&prepared, &there)
+	err := session.Do(ctx, n.On, func(conn *pgx.Conn) error {
+		const sql = `select current_setting('max_prepared_transactions')::int, to_regclass($1) is not null`
+		return conn.QueryRow(ctx, sql, scrap(n.Name)).Scan(&prepared, &there)
+	})
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s: %w", n.Name, err)

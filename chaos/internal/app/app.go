@@ -4,16 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"healer/chaos/history"
+	"healer/chaos/internal/ledger"
 	"healer/chaos/internal/session"
-	"healer/chaos/workload"
 )
 
 const (
@@ -23,27 +20,11 @@ const (
 	opLimit = 5 * time.Second
 )
 
-// Options say where the application runs.
-type Options struct {
-	Nodes []workload.Node
-	Seed  uint64
-	// Start is the time from which the record counts.
-	Start time.Time
-	// Rivals makes each tag belong to the client that created it. Two tags with one slug then differ, and
-	// only a person can choose between them.
-	Rivals bool
-}
-
 // Write is one row that a client has written, or may have.
 type Write struct {
-	Table   string          `json:"table"`
-	Key     string          `json:"key"`
-	Value   string          `json:"value"`
-	Node    string          `json:"node"`
-	Outcome history.Outcome `json:"outcome"`
-	// The transaction committed between Began and Ended.
-	Began time.Duration `json:"began"`
-	Ended time.Duration `json:"ended"`
+	ledger.Row
+	// Attempt has the times of COMMIT alone.
+	ledger.Attempt
 }
 
 // Record is what the clients and the releases were told.
@@ -53,10 +34,12 @@ type Record struct {
 	Released []string `json:"released,omitempty"`
 }
 
-// App is the running application.
+// App is the application.
 type App struct {
-	opts Options
-	stop func()
+	run ledger.Run
+	// rivals makes each tag belong to the client that created it. Two tags with one slug then differ, and
+	// only a person can choose between them.
+	rivals bool
 	// upcoming are all releases in their order, of which so many have begun.
 	upcoming []release
 	begun    atomic.Int32
@@ -65,31 +48,24 @@ type App struct {
 	released session.Log[string]
 }
 
-// Start starts the clients, until Stop is called.
-func Start(ctx context.Context, o Options) (*App, error) {
-	a := &App{opts: o, upcoming: releases()}
-	rand.New(rand.NewPCG(o.Seed, 0)).Shuffle(len(a.upcoming), func(i, j int) { a.upcoming[i], a.upcoming[j] = a.upcoming[j], a.upcoming[i] })
-	for i, n := range o.Nodes {
-		if err := session.Exec(ctx, n.On, session.OwnSeries("app.tag", i, len(o.Nodes))); err != nil {
-			return nil, fmt.Errorf("the sequences of %s: %w", n.Name, err)
+// New returns the application with its clients. The nodes must have the rows of Stock.
+func New(ctx context.Context, r ledger.Run, rivals bool) (a *App, clients []func(context.Context), _ error) {
+	a = &App{run: r, rivals: rivals, upcoming: releases()}
+	r.Dice(0).Shuffle(len(a.upcoming), func(i, j int) { a.upcoming[i], a.upcoming[j] = a.upcoming[j], a.upcoming[i] })
+	for i, n := range r.Nodes {
+		if err := session.Exec(ctx, n.On, session.OwnSeries("app.tag", i, len(r.Nodes))); err != nil {
+			return nil, nil, fmt.Errorf("the sequences of %s: %w", n.Name, err)
 		}
-	}
-	var clients []func(context.Context)
-	for i, n := range o.Nodes {
 		for j := range clientsPerNode {
-			c := &client{app: a, node: n, number: j, dice: rand.New(rand.NewPCG(o.Seed, uint64(1+i*clientsPerNode+j)))}
+			c := &client{app: a, node: n, number: j, dice: r.Dice(1 + len(clients))}
 			clients = append(clients, c.run)
 		}
 	}
-	a.stop = session.Start(ctx, clients)
-	return a, nil
+	return a, clients, nil
 }
 
-// Stop ends the clients, and returns all that they did. It may be called again.
-func (a *App) Stop() Record {
-	a.stop()
-	return Record{Writes: a.writes.All(), Released: a.released.All()}
-}
+// Record returns all that the clients have done.
+func (a *App) Record() Record { return Record{Writes: a.writes.All(), Released: a.released.All()} }
 
 // Release migrates one node to the next release, and says what that has changed.
 func (a *App) Release(ctx context.Context, node string) (string, error) {
@@ -100,8 +76,7 @@ func (a *App) Release(ctx context.Context, node string) (string, error) {
 	r := a.upcoming[next]
 	ctx, cancel := context.WithTimeout(ctx, opLimit)
 	defer cancel()
-	n := a.opts.Nodes[slices.IndexFunc(a.opts.Nodes, func(n workload.Node) bool { return n.Name == node })]
-	err := session.Do(ctx, n.On, func(conn *pgx.Conn) error {
+	err := session.Do(ctx, a.run.On(node), func(conn *pgx.Conn) error {
 		var table string
 		if err := conn.QueryRow(ctx, articleName).Scan(&table); err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/ledger"
 	"healer/chaos/internal/session"
 	"healer/chaos/workload"
 )
@@ -29,7 +30,7 @@ type client struct {
 }
 
 // step is the body of a transaction. It returns the rows that it has written.
-type step func(ctx context.Context, tx pgx.Tx, token string) ([]Write, error)
+type step func(ctx context.Context, tx *pgx.Conn, token string) ([]ledger.Row, error)
 
 func (c *client) run(ctx context.Context) {
 	// After an error the session is given up, and with it statements that a release has outdated.
@@ -40,35 +41,27 @@ func (c *client) run(ctx context.Context) {
 func (c *client) transact(ctx context.Context, conn *pgx.Conn) error {
 	token := history.TransactionID(c.node.Name, c.number, c.sequence)
 	c.sequence++
-	tx, err := conn.Begin(ctx)
-	if err != nil {
+	if _, err := conn.Exec(ctx, `begin`); err != nil {
 		return err
 	}
 	steps := []step{c.edit, c.edit, c.upsert, c.tag, c.publish}
-	writes, err := steps[c.dice.IntN(len(steps))](ctx, tx, token)
+	rows, err := steps[c.dice.IntN(len(steps))](ctx, conn, token)
 	if err != nil {
 		return err
 	}
-	began, outcome := c.since(), history.Committed
-	err = tx.Commit(ctx)
-	if err != nil {
-		outcome = history.Unknown
+	commit := ledger.Attempt{Node: c.node.Name}
+	err = c.app.run.Make(&commit, func() (history.Outcome, error) { return session.Commit(ctx, conn) })
+	for _, row := range rows {
+		c.app.writes.Add(Write{row, commit})
 	}
-	for i := range writes {
-		w := &writes[i]
-		w.Node, w.Outcome, w.Began, w.Ended = c.node.Name, outcome, began, c.since()
-	}
-	c.app.writes.Add(writes...)
 	return err
 }
 
-func (c *client) since() time.Duration { return time.Since(c.app.opts.Start) }
-
 // popular draws one of the n keys that are in fashion.
-func (c *client) popular(n int) int { return int(c.since()/fashion)*n + c.dice.IntN(n) }
+func (c *client) popular(n int) int { return int(c.app.run.Since()/fashion)*n + c.dice.IntN(n) }
 
 // edit updates a product. The first one never goes out of fashion.
-func (c *client) edit(ctx context.Context, tx pgx.Tx, token string) ([]Write, error) {
+func (c *client) edit(ctx context.Context, tx *pgx.Conn, token string) ([]ledger.Row, error) {
 	id := c.popular(4) % products
 	if c.dice.IntN(5) == 0 {
 		id = 0
@@ -77,19 +70,19 @@ func (c *client) edit(ctx context.Context, tx pgx.Tx, token string) ([]Write, er
 	if err != nil || done.RowsAffected() == 0 {
 		return nil, err
 	}
-	return []Write{{Table: product, Key: strconv.Itoa(id), Value: token}}, nil
+	return []ledger.Row{{Table: product, Key: strconv.Itoa(id), Value: token}}, nil
 }
 
-func (c *client) upsert(ctx context.Context, tx pgx.Tx, token string) ([]Write, error) {
+func (c *client) upsert(ctx context.Context, tx *pgx.Conn, token string) ([]ledger.Row, error) {
 	name := fmt.Sprintf("setting-%d", c.popular(3))
 	_, err := tx.Exec(ctx, `insert into app.setting values ($1, $2) on conflict (name) do update set token = excluded.token`, name, token)
-	return []Write{{Table: setting, Key: name, Value: token}}, err
+	return []ledger.Row{{Table: setting, Key: name, Value: token}}, err
 }
 
 // tag gets or creates a tag, votes for it, and labels a post with it.
-func (c *client) tag(ctx context.Context, tx pgx.Tx, token string) ([]Write, error) {
+func (c *client) tag(ctx context.Context, tx *pgx.Conn, token string) ([]ledger.Row, error) {
 	slug, post, owner := fmt.Sprintf("tag-%d", c.popular(2)), c.dice.IntN(2), ""
-	if c.app.opts.Rivals {
+	if c.app.rivals {
 		owner = token
 	}
 	var id int64
@@ -101,7 +94,7 @@ func (c *client) tag(ctx context.Context, tx pgx.Tx, token string) ([]Write, err
 		return nil, err
 	}
 	_, err = tx.Exec(ctx, `with v as (insert into app.vote values ($1, $2)) insert into app.label values ($3, $2) on conflict do nothing`, token, id, post)
-	return []Write{
+	return []ledger.Row{
 		{Table: tag, Key: slug, Value: slug},
 		{Table: vote, Key: token, Value: slug},
 		{Table: label, Key: fmt.Sprintf("%d/%s", post, slug), Value: slug},
@@ -109,16 +102,16 @@ func (c *client) tag(ctx context.Context, tx pgx.Tx, token string) ([]Write, err
 }
 
 // publish adds an article, whatever its columns are called, and a review if the node has that table yet.
-func (c *client) publish(ctx context.Context, tx pgx.Tx, token string) ([]Write, error) {
+func (c *client) publish(ctx context.Context, tx *pgx.Conn, token string) ([]ledger.Row, error) {
 	var table string
 	var reviews bool
 	if err := tx.QueryRow(ctx, `select (`+articleName+`), to_regclass('app.review') is not null`).Scan(&table, &reviews); err != nil {
 		return nil, err
 	}
-	writes := []Write{{Table: article, Key: token, Value: token}}
+	writes := []ledger.Row{{Table: article, Key: token, Value: token}}
 	_, err := tx.Exec(ctx, `insert into `+table+` values ($1, $2)`, token, token)
 	if err == nil && reviews {
-		writes = append(writes, Write{Table: review, Key: token, Value: token})
+		writes = append(writes, ledger.Row{Table: review, Key: token, Value: token})
 		_, err = tx.Exec(ctx, `insert into app.review (token) values ($1)`, token)
 	}
 	return writes, err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/ledger"
 )
 
 // Wrong is a row or, if Table is empty, a schema that is not as the application left it.
@@ -34,7 +35,7 @@ func Judge(r Record, nodes []State) []Wrong {
 		writes[id] = append(writes[id], w)
 	}
 	// A release whose answer was lost may have happened.
-	seed := Write{Value: seeded, Outcome: history.Unknown}
+	seed := Write{ledger.Row{Value: seeded}, ledger.Attempt{Outcome: history.Unknown}}
 	if slices.Contains(r.Released, releases()[0].name) {
 		seed.Outcome = history.Committed
 	}
@@ -72,7 +73,7 @@ func Judge(r Record, nodes []State) []Wrong {
 func judgeRow(writes []Write, rows []Row) string {
 	var last *Write
 	for i, w := range writes {
-		if w.Outcome == history.Committed && (last == nil || w.Began > last.Began) {
+		if w.Committed() && (last == nil || w.Began > last.Began) {
 			last = &writes[i]
 		}
 	}

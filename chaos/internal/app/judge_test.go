@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/ledger"
 )
 
 func TestJudge(t *testing.T) {
 	t.Parallel()
 	write := func(value string, outcome history.Outcome, began, ended time.Duration) Write {
-		return Write{Table: product, Key: "1", Value: value, Node: "n1", Outcome: outcome, Began: began, Ended: ended}
+		return Write{ledger.Row{Table: product, Key: "1", Value: value}, ledger.Attempt{Node: "n1", Outcome: outcome, Began: began, Ended: ended}}
 	}
 	first, second := write("a", history.Committed, 1, 2), write("b", history.Committed, 3, 5)
 	for name, c := range map[string]struct {

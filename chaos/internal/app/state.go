@@ -2,12 +2,13 @@ package app
 
 import (
 	"context"
-	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"healer/chaos/internal/ledger"
 	"healer/chaos/internal/session"
-	"healer/chaos/workload"
 )
 
 // Row is a row as the application knows it: by a key and a value as in Write.
@@ -54,22 +55,22 @@ func rowsSQL(articles string, reviews bool) string {
 	return sql
 }
 
-// Read reads a node.
-func Read(ctx context.Context, n workload.Node) (State, error) {
-	s := State{Node: n.Name}
-	err := session.Do(ctx, n.On, func(conn *pgx.Conn) error {
-		var articles string
-		var reviews bool
-		err := conn.QueryRow(ctx, `select (`+articleName+`), to_regclass('app.review') is not null, array(`+shapeSQL+`)`).Scan(&articles, &reviews, &s.Shape)
-		if err != nil {
-			return err
-		}
-		rows := session.Query(ctx, conn, rowsSQL(articles, reviews))
-		s.Rows, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Row])
-		return err
-	})
-	if err != nil {
-		return s, fmt.Errorf("the application's tables on %s: %w", n.Name, err)
+// Read returns what each node has.
+func (a *App) Read(ctx context.Context) (all []State, _ error) {
+	states, err := ledger.Read(ctx, a.run, a.run.Names(), read)
+	for _, node := range slices.Sorted(maps.Keys(states)) {
+		all = append(all, State{node, states[node].Rows, states[node].Shape})
 	}
-	return s, nil
+	return all, err
+}
+
+func read(ctx context.Context, conn *pgx.Conn) (s State, err error) {
+	var articles string
+	var reviews bool
+	err = conn.QueryRow(ctx, `select (`+articleName+`), to_regclass('app.review') is not null, array(`+shapeSQL+`)`).Scan(&articles, &reviews, &s.Shape)
+	if err != nil {
+		return s, err
+	}
+	s.Rows, err = pgx.CollectRows(session.Query(ctx, conn, rowsSQL(articles, reviews)), pgx.RowToStructByPos[Row])
+	return s, err
 }

@@ -2,6 +2,7 @@ package chaoslab
 
 import (
 	"bytes"
+	"debug/elf"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -53,7 +54,7 @@ func setClock(pid int, offset time.Duration) (busy bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("the clock of process %d: %w", pid, err)
 	}
-	right, err := ownVDSO()
+	_, right, err := vdso(os.Getpid()) // the original code
 	if err != nil {
 		return false, err
 	}
@@ -83,12 +84,6 @@ func setClock(pid int, offset time.Duration) (busy bool, err error) {
 	return false, nil
 }
 
-// ownVDSO returns the original code, from this process.
-func ownVDSO() ([]byte, error) {
-	_, image, err := vdso(os.Getpid())
-	return image, err
-}
-
 // vdso reads the vDSO of a process.
 func vdso(pid int) (begin uint64, image []byte, err error) {
 	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
@@ -99,11 +94,8 @@ func vdso(pid int) (begin uint64, image []byte, err error) {
 		if !strings.HasSuffix(strings.TrimSpace(line), "[vdso]") {
 			continue
 		}
-		span, _, _ := strings.Cut(line, " ")
-		from, to, _ := strings.Cut(span, "-")
-		begin, err1 := strconv.ParseUint(from, 16, 64)
-		end, err2 := strconv.ParseUint(to, 16, 64)
-		if err := errors.Join(err1, err2); err != nil {
+		var end uint64
+		if _, err := fmt.Sscanf(line, "%x-%x", &begin, &end); err != nil {
 			return 0, nil, err
 		}
 		mem, err := os.Open(fmt.Sprintf("/proc/%d/mem", pid))
@@ -118,52 +110,19 @@ func vdso(pid int) (begin uint64, image []byte, err error) {
 	return 0, nil, errors.New("the kernel maps no vDSO into it")
 }
 
-// clockSymbol returns the function's offset in the image. The image is an ELF file whose
-// table of dynamic symbols is read by hand: debug/elf would make the program a megabyte
-// larger.
+// clockSymbol returns the function's offset in the image, which is an ELF file.
 func clockSymbol(image []byte) (int, error) {
-	const (
-		name     = "__vdso_clock_gettime\x00"
-		dynsym   = 11 // SHT_DYNSYM
-		symSize  = 24
-		sections = 0x28 // where the header has the offset of the table of sections
-	)
-	le := binary.LittleEndian
-	if len(image) < 64 || string(image[:4]) != "\x7fELF" {
-		return 0, errors.New("the vDSO is no ELF image")
+	file, err := elf.NewFile(bytes.NewReader(image))
+	if err != nil {
+		return 0, fmt.Errorf("the vDSO: %w", err)
 	}
-	at, size, count := le.Uint64(image[sections:]), uint64(le.Uint16(image[0x3a:])), uint64(le.Uint16(image[0x3c:]))
-	section := func(i uint64) []byte {
-		from := at + i*size
-		if size < 64 || i >= count || from+size > uint64(len(image)) {
-			return nil
-		}
-		return image[from : from+size]
-	}
-	content := func(header []byte) []byte {
-		if header == nil {
-			return nil
-		}
-		from, length := le.Uint64(header[24:]), le.Uint64(header[32:])
-		if from+length > uint64(len(image)) {
-			return nil
-		}
-		return image[from : from+length]
-	}
-	for i := range count {
-		h := section(i)
-		if h == nil || le.Uint32(h[4:]) != dynsym {
-			continue
-		}
-		symbols, texts := content(h), content(section(uint64(le.Uint32(h[40:]))))
-		for ; len(symbols) >= symSize; symbols = symbols[symSize:] {
-			text, value := uint64(le.Uint32(symbols)), le.Uint64(symbols[8:])
-			if text < uint64(len(texts)) && bytes.HasPrefix(texts[text:], []byte(name)) && value+64 < uint64(len(image)) {
-				return int(value), nil
-			}
+	symbols, err := file.DynamicSymbols()
+	for _, s := range symbols {
+		if s.Name == "__vdso_clock_gettime" && s.Value+64 < uint64(len(image)) {
+			return int(s.Value), nil
 		}
 	}
-	return 0, errors.New("the vDSO has no clock_gettime")
+	return 0, errors.Join(errors.New("the vDSO has no clock_gettime"), err)
 }
 
 // inside reports whether a thread of the stopped process is in the middle of the code:

@@ -122,13 +122,7 @@ func (d disk) Fill() (func() error, error) {
 	if err != nil {
 		return nil, err
 	}
-	free := func() error {
-		err := os.Remove(path)
-		if errors.Is(err, os.ErrNotExist) {
-			return nil
-		}
-		return err
-	}
+	free := func() error { return os.RemoveAll(path) }
 	defer f.Close() //nolint:errcheck // nothing was written
 	// Others write meanwhile, so the remaining space is taken in ever smaller parts.
 	size := int64(0)

@@ -91,14 +91,6 @@ type plainDSN string
 
 func (d plainDSN) Connect(ctx context.Context) (*pgx.Conn, error) { return pgx.Connect(ctx, string(d)) }
 
-// HAProxyLog returns what HAProxy has printed; nothing if it was not started.
-func (l *Lab) HAProxyLog() string {
-	if l.front.proxy == nil {
-		return ""
-	}
-	return l.front.proxy.Output()
-}
-
 // ReloadHAProxy makes the fault haproxy_reload.
 func (l *Lab) ReloadHAProxy(ctx context.Context) error {
 	if l.front.proxy == nil {

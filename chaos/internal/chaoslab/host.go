@@ -81,11 +81,7 @@ func (l *Lab) metrics(ctx context.Context, node string) (map[string]int64, error
 }
 
 func sizeOf(dir string) (sum int64, _ error) {
-	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-		var info fs.FileInfo
-		if err == nil {
-			info, err = d.Info()
-		}
+	err := filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
 		if err == nil {
 			sum += info.Size()
 		} else if errors.Is(err, fs.ErrNotExist) { // the agent replaces its files meanwhile

@@ -110,10 +110,7 @@ func Start(ctx context.Context, o Options) (_ *Lab, err error) {
 }
 
 func (l *Lab) startServers(ctx context.Context) error {
-	names := make([]string, l.opts.Nodes)
-	for i := range names {
-		names[i] = fmt.Sprintf("n%d", i+1)
-	}
+	names := localpg.Names(l.opts.Nodes)
 	o := localpg.Options{
 		Names: names, Majors: l.opts.Majors, Engine: l.opts.Engine, Epoch: l.opts.Epoch, Schema: l.opts.schema(),
 		Scram: l.opts.Tutorial, Links: true, Loopback: true, Conf: l.opts.Conf, Log: l.opts.Log,

@@ -29,8 +29,7 @@ func (l *Lab) listen(ctx context.Context) error {
 
 // Follow calls handle once with each new event of these kinds, until stop is called.
 func (l *Lab) Follow(kinds string, handle func(events.Event)) (stop func(), err error) {
-	var mu sync.Mutex
-	seen := map[string]bool{}
+	var seen sync.Map
 	var stops []func()
 	stop = func() {
 		for _, s := range stops {
@@ -39,11 +38,7 @@ func (l *Lab) Follow(kinds string, handle func(events.Event)) (stop func(), err 
 	}
 	for _, b := range l.buses {
 		s, err := b.Subscribe(l.life, events.Filter{Kinds: kinds}, func(e events.Event) {
-			mu.Lock()
-			first := !seen[e.ID]
-			seen[e.ID] = true
-			mu.Unlock()
-			if first {
+			if _, again := seen.LoadOrStore(e.ID, true); !again {
 				handle(e)
 			}
 		})
@@ -56,24 +51,32 @@ func (l *Lab) Follow(kinds string, handle func(events.Event)) (stop func(), err 
 	return stop, nil
 }
 
-// Past returns all events of the stream in order, journal entries included.
-func (l *Lab) Past(ctx context.Context) ([]events.Event, error) {
-	var errs []error
+// askBuses asks the connected NATS servers in turn, until one answers.
+func (l *Lab) askBuses(what string, ask func(*natsbus.Client) error) error {
+	errs := []error{errors.New(what + " cannot be read")}
 	for _, n := range l.Names() {
 		if !l.buses[n].Connected() {
 			continue
 		}
-		var all []events.Event
-		err := l.buses[n].Past(ctx, events.Filter{Kinds: ">", From: events.FromStart(), InOrder: true}, func(e events.Event) error {
-			all = append(all, e)
-			return nil
-		})
+		err := ask(l.buses[n])
 		if err == nil {
-			return all, nil
+			return nil
 		}
 		errs = append(errs, err)
 	}
-	return nil, fmt.Errorf("the stream of events cannot be read: %w", errors.Join(errs...))
+	return errors.Join(errs...)
+}
+
+// Past returns all events of the stream in order, journal entries included.
+func (l *Lab) Past(ctx context.Context) (all []events.Event, _ error) {
+	err := l.askBuses("the stream of events", func(b *natsbus.Client) error {
+		all = nil
+		return b.Past(ctx, events.Filter{Kinds: ">", From: events.FromStart(), InOrder: true}, func(e events.Event) error {
+			all = append(all, e)
+			return nil
+		})
+	})
+	return all, err
 }
 
 // Healthy returns nil when every agent runs, reports a healthy cluster with a recovery

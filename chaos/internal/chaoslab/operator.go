@@ -65,9 +65,6 @@ func (l *Lab) Build(ctx context.Context) (info build.Info) {
 	return info
 }
 
-// Operated returns the commands of Operate with what they printed.
-func (l *Lab) Operated() []byte { return l.operated }
-
 // Saved reads the versions of the clients' rows that the agents and the commands of Operate have saved.
 func (l *Lab) Saved() (all []history.Saved, err error) {
 	err = l.EachSaved(func(s gate.Saved, byCommand bool) {
@@ -80,16 +77,56 @@ func (l *Lab) Saved() (all []history.Saved, err error) {
 	return all, err
 }
 
+// operator stands for the commands of Operate, beside the names of the nodes.
+const operator = "operator"
+
+// savedDirs returns where each agent, and the operator, saves rows.
+func (l *Lab) savedDirs() map[string]string {
+	dirs := map[string]string{operator: filepath.Join(l.opts.Dir, "healer", Cluster, "repairs")}
+	for _, n := range l.Names() {
+		dirs[n] = repairs.AgentDir(l.cluster.Agent(n).DataDir())
+	}
+	return dirs
+}
+
+// KeepFiles copies all logs, the files *.out of commands, and the saved rows, these as in a data directory. It ends the agents.
+func (l *Lab) KeepFiles(dir string) error {
+	logs := map[string][]byte{"operator.log": l.operated}
+	if l.front.proxy != nil {
+		logs["haproxy.log"] = []byte(l.front.proxy.Output())
+	}
+	errs := []error{os.RemoveAll(filepath.Join(dir, "saved"))} // of an earlier run with this name
+	paths := map[string]string{}
+	for _, n := range l.Names() {
+		paths[n+".server.log"], paths[n+".agent.log"] = l.mesh.Node(n).LogFile(), l.cluster.Agent(n).Log()
+	}
+	outputs, _ := fs.Glob(os.DirFS(l.opts.Dir), "*.out") // the pattern is valid
+	for _, name := range outputs {
+		paths[name] = filepath.Join(l.opts.Dir, name)
+	}
+	for name, path := range paths {
+		text, err := os.ReadFile(path)
+		logs[name], errs = text, append(errs, err)
+	}
+	for name, text := range logs {
+		if len(text) > 0 {
+			errs = append(errs, os.WriteFile(filepath.Join(dir, name), text, 0o600))
+		}
+	}
+	l.cluster.KillAgents() // they would replace files during the copy
+	for name, from := range l.savedDirs() {
+		if err := os.CopyFS(repairs.AgentDir(filepath.Join(dir, "saved", name)), os.DirFS(from)); !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
 // EachSaved passes on those versions as they are, of any table.
 func (l *Lab) EachSaved(each func(s gate.Saved, byCommand bool)) error {
-	commands := filepath.Join(l.opts.Dir, "healer", Cluster, "repairs")
-	dirs := []string{commands}
-	for _, n := range l.Names() {
-		dirs = append(dirs, repairs.AgentDir(filepath.Join(l.opts.Dir, n)))
-	}
-	for _, dir := range dirs {
+	for name, dir := range l.savedDirs() {
 		err := eachSaved(dir, func(s gate.Saved) error {
-			each(s, dir == commands)
+			each(s, name == operator)
 			return nil
 		})
 		if err != nil {

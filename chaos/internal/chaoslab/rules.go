@@ -37,18 +37,12 @@ func (r *rules) fate(p localnet.Packet) localnet.Fate {
 		if !x.carries(p) {
 			continue
 		}
-		to := p.From == x.ways.from
-		switch x.bend.Cut {
-		case fault.Both:
+		way := fault.FromPeer
+		if p.From == x.ways.from {
+			way = fault.ToPeer
+		}
+		if x.bend.Cut == fault.Both || x.bend.Cut == way {
 			f.Lost = 1
-		case fault.ToPeer:
-			if to {
-				f.Lost = 1
-			}
-		case fault.FromPeer:
-			if !to {
-				f.Lost = 1
-			}
 		}
 		f.Delay += x.bend.Delay
 	}

@@ -125,16 +125,11 @@ func (s *server) Restore(name string) error {
 }
 
 // database runs SQL on a server, without a proxy.
-type database struct{ on localpg.Connector }
+type database struct{ on *localpg.Server }
 
 // Exec implements fault.Database.
 func (d database) Exec(ctx context.Context, sql string) error {
-	conn, err := d.on.Connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	_, err = conn.PgConn().Exec(ctx, sql).ReadAll()
+	_, err := d.on.Exec(ctx, sql)
 	return err
 }
 

@@ -100,10 +100,8 @@ func (l *Lab) startTutorial(ctx context.Context) error {
 		return err
 	}
 	for _, sql := range []string{listTablesSQL, grants, ownSubscriptionsSQL} {
-		for _, node := range l.Names() {
-			if err := l.mesh.Exec(ctx, node, sql); err != nil {
-				return fmt.Errorf("give the mesh to Healer's role: %w", err)
-			}
+		if err := l.ExecAll(ctx, sql); err != nil {
+			return fmt.Errorf("give the mesh to Healer's role: %w", err)
 		}
 	}
 	return l.mesh.WaitStreaming(ctx)

@@ -28,7 +28,7 @@ var _ fault.Wire = (*wire)(nil)
 // newWire returns a wire through a proxy. The layer decides which direction leads to the peer. The changes of a node
 // flow from the server of the connection to its client, the peer; all else the other way.
 func newWire(name string, layer fault.Layer, proxy *localpg.Proxy, dial func(context.Context, string) (net.Conn, error)) *wire {
-	w := &wire{name: name, proxy: proxy, up: localpg.Up, dial: dial}
+	w := &wire{name: name, proxy: proxy, up: localpg.Up, dial: dial, bends: map[*fault.Bend]struct{}{}}
 	if layer == fault.Replication {
 		w.up = localpg.Down
 	}
@@ -46,9 +46,6 @@ func (w *wire) Name() string { return w.name }
 func (w *wire) Bend(b fault.Bend) (undo func() error, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.bends == nil {
-		w.bends = map[*fault.Bend]struct{}{}
-	}
 	w.bends[&b] = struct{}{}
 	w.apply(b)
 	return func() error {

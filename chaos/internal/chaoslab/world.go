@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"healer/chaos/fault"
+	"healer/events/natsbus"
 	"healer/internal/lab/localpg"
 	"healer/topology"
 )
@@ -17,6 +18,16 @@ func (l *Lab) Nodes() []string { return l.mesh.Names() }
 
 // SQL implements fault.World.
 func (l *Lab) SQL(node string) fault.Database { return database{l.mesh.Node(node)} }
+
+// ExecAll runs SQL on one node after the other.
+func (l *Lab) ExecAll(ctx context.Context, sql string) error {
+	for _, node := range l.Names() {
+		if err := l.mesh.Exec(ctx, node, sql); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // Server implements fault.World.
 func (l *Lab) Server(node string) (fault.Server, error) { return l.servers[node], nil }
@@ -79,11 +90,8 @@ func (l *Lab) Able(f fault.Fault) error {
 	case f.Link == "" || f.Link == fault.SQL || f.Link == fault.Replication:
 		return nil
 	}
-	if l.net == nil {
-		_, err := l.between(f.Link, "", "")
-		return err
-	}
-	return nil
+	_, err := l.between(f.Link, "", "")
+	return err
 }
 
 // Subscription implements fault.World.
@@ -103,23 +111,15 @@ func (l *Lab) Command(context.Context, []string) error {
 }
 
 // StreamLeader implements fault.World: it asks the agents.
-func (l *Lab) StreamLeader(ctx context.Context) (string, error) {
-	var last error
-	for _, n := range l.Names() {
-		b, ok := l.buses[n]
-		if !ok || !b.Connected() {
-			continue
+func (l *Lab) StreamLeader(ctx context.Context) (leader string, _ error) {
+	err := l.askBuses("the leader of the stream", func(b *natsbus.Client) (err error) {
+		leader, err = b.Leader(ctx)
+		if err == nil && l.cluster.Agent(leader) == nil {
+			err = fmt.Errorf("%q is no node", leader)
 		}
-		leader, err := b.Leader(ctx)
-		if err == nil {
-			if l.cluster.Agent(leader) != nil {
-				return leader, nil
-			}
-			err = fmt.Errorf("the stream's leader is %q, which is no node", leader)
-		}
-		last = err
-	}
-	return "", fmt.Errorf("cannot find the NATS leader: %w", last)
+		return err
+	})
+	return leader, err
 }
 
 // get requests a page from a node's agent; the caller closes the body.

@@ -7,7 +7,7 @@ import (
 
 	"healer/chaos/fault"
 	"healer/chaos/history"
-	"healer/chaos/internal/session"
+	"healer/chaos/internal/ledger"
 )
 
 // aftermath is how long after its end a fault may still move the role.
@@ -25,7 +25,7 @@ func (h History) unsent() map[string]Move {
 		for _, t := range h.Transactions {
 			_, known := all[t.Token]
 			_, survives := m.Had[t.Node]
-			mayLack := t.Outcome == history.Unknown || t.Outcome == history.Committed && !h.Quorum
+			mayLack := t.Outcome == history.Unknown || t.Committed() && !h.Quorum
 			if t.writes() && mayLack && t.Began < m.At && !known && !survives && !m.anyHad(t.Token) {
 				all[t.Token] = m
 			}
@@ -34,19 +34,8 @@ func (h History) unsent() map[string]Move {
 	return all
 }
 
-// Unsent returns how many acknowledged transactions have the allowance.
-func (h History) Unsent() (count int) {
-	unsent := h.unsent()
-	for _, t := range h.Transactions {
-		if _, ok := unsent[t.Token]; ok && t.Outcome == history.Committed {
-			count++
-		}
-	}
-	return count
-}
-
 func (m Move) anyHad(token string) bool {
-	have, _ := session.Holders(m.Had, func(had map[string]bool) bool { return had[token] })
+	have, _ := ledger.Holders(m.Had, func(had map[string]bool) bool { return had[token] })
 	return len(have) > 0
 }
 
@@ -55,7 +44,7 @@ func (m Move) anyHad(token string) bool {
 func (h History) deposed(m Move) bool {
 	var served time.Duration
 	for _, t := range h.Transactions {
-		if t.Node == m.From && t.Outcome == history.Committed && t.Ended < m.At {
+		if t.Node == m.From && t.Committed() && t.Ended < m.At {
 			served = max(served, t.Ended)
 		}
 	}

@@ -1,19 +1,21 @@
 package oneserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"healer/chaos/internal/ledger"
 	"healer/chaos/internal/session"
 	"healer/chaos/workload"
 	"healer/internal/lab/localcluster"
+	"healer/internal/lab/localpg"
 )
 
 const (
@@ -33,9 +35,8 @@ type Options struct {
 	Port workload.Connector
 	// Hosts, if set, leads further clients to any server that is not read-only. It needs OneWriter and Quorum.
 	Hosts workload.Connector
-	// Nodes lead to each server, for the judge.
-	Nodes []workload.Node
-	Seed  uint64
+	// Run leads to each server, for the judge. Clients sets its Start.
+	ledger.Run
 	// OneWriter: the cluster has `writers: primary`, so the sequences are left as they are.
 	OneWriter bool
 	// Quorum: it has `commit: quorum`.
@@ -49,40 +50,39 @@ type App struct {
 	opts Options
 	// nodes has the node of each server's port.
 	nodes map[int]string
-	start time.Time
-	stop  func()
-
 	// moving is held while a move is recorded, and holds new sessions back.
 	moving sync.Mutex
 
-	mu      sync.Mutex
-	primary string
-	history History
-	// trouble is the latest error of a client.
-	trouble error
+	// first is the primary before any move.
+	first        string
+	transactions session.Log[Transaction]
+	moves        session.Log[Move]
+	troubles     session.Log[trouble]
 }
 
-// Prepare fills the tables. All nodes must have received that before Start.
+// trouble is an error of a client.
+type trouble struct {
+	err error
+	at  time.Duration
+}
+
+// Prepare fills the tables. All nodes must have received that before the clients start.
 func Prepare(ctx context.Context, o Options) (*App, error) {
-	a := &App{opts: o, nodes: map[int]string{}, stop: func() {}, history: History{OneWriter: o.OneWriter, Quorum: o.Quorum}}
+	a := &App{opts: o, nodes: map[int]string{}}
 	for i, n := range o.Nodes {
-		err := session.Do(ctx, n.On, func(conn *pgx.Conn) error {
-			var port int
-			err := conn.QueryRow(ctx, `select inet_server_port()`).Scan(&port)
-			a.nodes[port] = n.Name
-			if err == nil && !o.OneWriter {
-				_, err = conn.Exec(ctx, session.OwnSeries("one.parent", i, len(o.Nodes)))
-			}
-			return err
-		})
+		port, err := localpg.Value[int](ctx, n.On, `select inet_server_port()`)
+		if err == nil && !o.OneWriter {
+			err = session.Exec(ctx, n.On, session.OwnSeries("one.parent", i, len(o.Nodes)))
+		}
 		if err != nil {
 			return nil, fmt.Errorf("prepare %s: %w", n.Name, err)
 		}
+		a.nodes[port] = n.Name
 	}
 	// HAProxy takes no session before it has checked the servers.
 	err := localcluster.Await(ctx, func(ctx context.Context) error {
 		return session.Do(ctx, o.Port, func(conn *pgx.Conn) (err error) {
-			a.primary, err = a.nodeOf(ctx, conn)
+			a.first, err = a.nodeOf(ctx, conn)
 			if err == nil {
 				_, err = conn.Exec(ctx, stock())
 			}
@@ -95,54 +95,39 @@ func Prepare(ctx context.Context, o Options) (*App, error) {
 	return a, nil
 }
 
-// Start starts the clients, until Stop is called. The history counts from start.
-func (a *App) Start(ctx context.Context, start time.Time) {
-	a.start = start
-	var runs []func(context.Context)
+// Clients returns the clients, whose history counts from start.
+func (a *App) Clients(start time.Time) (runs []func(context.Context)) {
+	a.opts.Start = start
 	count := clients
 	if a.opts.Hosts != nil {
 		count += directClients
 	}
 	for i := range count {
-		c := &client{app: a, number: i, direct: i >= clients, dice: rand.New(rand.NewPCG(a.opts.Seed, uint64(i)))}
+		c := &client{app: a, number: i, direct: i >= clients, dice: a.opts.Dice(i)}
 		runs = append(runs, c.run)
 	}
 	if a.opts.Savepoints {
-		c := &client{app: a, number: count, imports: true, dice: rand.New(rand.NewPCG(a.opts.Seed, uint64(count)))}
+		c := &client{app: a, number: count, imports: true, dice: a.opts.Dice(count)}
 		runs = append(runs, c.run)
 	}
-	a.stop = session.Start(ctx, runs)
-}
-
-// Stop ends the clients, and returns their transactions and the moves. It may be called again.
-func (a *App) Stop() History {
-	a.stop()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.history
+	return runs
 }
 
 // Primary returns the node that has taken the latest session.
-func (a *App) Primary() string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.primary
-}
+func (a *App) Primary() string { return cmp.Or(a.moves.Last().To, a.first) }
 
 // WroteSince returns nil if a write that began after that time was acknowledged, on each way to the primary.
 func (a *App) WroteSince(since time.Duration) error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
 	wrote := func(direct bool) bool {
-		return slices.ContainsFunc(a.history.Transactions, func(t Transaction) bool {
+		return slices.ContainsFunc(a.transactions.All(), func(t Transaction) bool {
 			return t.Direct == direct && t.Began > since && t.acknowledged()
 		})
 	}
 	switch {
 	case !wrote(false):
-		return errors.Join(errors.New("no client can write through HAProxy"), a.trouble)
+		return errors.Join(errors.New("no client can write through HAProxy"), a.troubles.Last().err)
 	case a.opts.Hosts != nil && !wrote(true):
-		return errors.Join(errors.New("no client that lists all hosts can write"), a.trouble)
+		return errors.Join(errors.New("no client that lists all hosts can write"), a.troubles.Last().err)
 	}
 	return nil
 }
@@ -168,7 +153,7 @@ func (a *App) admit(ctx context.Context, conn *pgx.Conn) (string, error) {
 	if err != nil || node == a.Primary() {
 		return node, err
 	}
-	m := Move{From: a.Primary(), To: node, At: time.Since(a.start), Had: map[string]map[string]bool{}}
+	m := Move{From: a.Primary(), To: node, At: a.opts.Since(), Had: map[string]map[string]bool{}}
 	for _, n := range a.opts.Nodes {
 		// With Hosts no acknowledged commit has an allowance, and waiting for a stalled survivor would count as an outage.
 		if n.Name == m.From || n.Name == m.To || a.opts.Hosts != nil {
@@ -183,31 +168,15 @@ func (a *App) admit(ctx context.Context, conn *pgx.Conn) (string, error) {
 	if err := m.read(ctx, node, conn); err != nil {
 		return "", err
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.primary, a.history.Moves = node, append(a.history.Moves, m)
+	a.moves.Add(m)
 	return node, nil
 }
 
 func (m Move) read(ctx context.Context, node string, conn *pgx.Conn) error {
-	var token string
-	has := map[string]bool{}
-	rows := session.Query(ctx, conn, `select token from one.ledger`)
-	if _, err := pgx.ForEachRow(rows, []any{&token}, func() error { has[token] = true; return nil }); err != nil {
+	var has map[string]bool
+	if err := conn.QueryRow(ctx, `select json_object_agg(token, true) from one.ledger`).Scan(&has); err != nil {
 		return err
 	}
 	m.Had[node] = has
 	return nil
-}
-
-func (a *App) note(t Transaction) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.history.Transactions = append(a.history.Transactions, t)
-}
-
-func (a *App) complain(err error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.trouble, a.history.LastError = err, time.Since(a.start)
 }

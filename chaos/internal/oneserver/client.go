@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/ledger"
 	"healer/chaos/internal/session"
 	"healer/internal/concurrent/beat"
 )
@@ -69,22 +70,10 @@ func (c *client) kinds() []kind {
 	return slices.DeleteFunc(all, func(k kind) bool { return c.direct && k.single })
 }
 
-func (c *client) draw() kind {
-	all, sum := c.kinds(), 0
-	for _, k := range all {
-		sum += k.weight
-	}
-	at := c.dice.IntN(sum)
-	for at >= all[0].weight {
-		at, all = at-all[0].weight, all[1:]
-	}
-	return all[0]
-}
-
 func (c *client) run(ctx context.Context) {
 	for beat.Sleep(ctx, pace) {
 		if err := c.session(ctx); err != nil {
-			c.app.complain(err)
+			c.app.troubles.Add(trouble{err, c.app.opts.Since()})
 		}
 	}
 }
@@ -117,37 +106,36 @@ func (c *client) transact(ctx context.Context, conn *pgx.Conn, node string) erro
 	ctx, cancel := session.Turn(ctx, opLimit)
 	defer cancel()
 	c.sequence++
-	k := c.draw()
-	t := Transaction{Token: fmt.Sprintf("%d/%d", c.number, c.sequence), Kind: k.name, Node: node, Direct: c.direct, Began: time.Since(c.app.start)}
-	sent, err := k.run(ctx, conn, &t)
-	t.Ended, t.Outcome = time.Since(c.app.start), history.Committed
-	if err != nil {
-		t.Outcome, t.Error, t.Code = history.Failed, err.Error(), session.Code(err)
-		if sent && t.writes() && !session.Refused(err) {
-			t.Outcome = history.Unknown
-		}
-	}
-	c.app.note(t)
+	k := session.Weighted(c.dice, c.kinds(), func(k kind) int { return k.weight })
+	t := Transaction{Direct: c.direct}
+	t.Token, t.Kind, t.Node = fmt.Sprintf("%d/%d", c.number, c.sequence), k.name, node
+	err := c.app.opts.Make(&t.Attempt, func() (history.Outcome, error) { return k.run(ctx, conn, &t) })
+	t.Code = session.Code(err)
+	c.app.transactions.Add(t)
 	return err
 }
 
-// run runs a transaction, and says whether the server may have been asked to commit it.
-func (k kind) run(ctx context.Context, conn *pgx.Conn, t *Transaction) (sent bool, err error) {
+// run runs a transaction, and says what its client knows afterwards.
+func (k kind) run(ctx context.Context, conn *pgx.Conn, t *Transaction) (history.Outcome, error) {
 	if k.single {
-		return true, k.step(ctx, conn, t)
+		err := k.step(ctx, conn, t)
+		if err != nil && !t.writes() {
+			return history.Failed, err
+		}
+		return session.OutcomeOf(err), err
 	}
 	if _, err := conn.Exec(ctx, `begin; `+t.enter()); err != nil {
-		return false, err
+		return history.Failed, err
 	}
 	if err := k.step(ctx, conn, t); err != nil {
-		return false, err
+		return history.Failed, err
 	}
-	return true, session.ExecIn(ctx, conn, `commit`)
+	return session.Commit(ctx, conn)
 }
 
 // enter returns the statement that writes the transaction's row of the ledger.
 func (t *Transaction) enter() string {
-	t.Puts = append(t.Puts, Row{ledger, t.Token, t.Node})
+	t.Put(ledger.Entries, t.Token, t.Node)
 	return fmt.Sprintf(`insert into one.ledger values ('%s', '%s')`, t.Token, t.Node)
 }
 
@@ -158,10 +146,10 @@ func (t *Transaction) put(ctx context.Context, conn *pgx.Conn, table, sql string
 	return err
 }
 
-func rowsOf(ctx context.Context, conn *pgx.Conn, table, sql string, args ...any) ([]Row, error) {
+func rowsOf(ctx context.Context, conn *pgx.Conn, table, sql string, args ...any) ([]ledger.Row, error) {
 	rows := session.Query(ctx, conn, sql, args...)
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (Row, error) {
-		r := Row{Table: table}
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (ledger.Row, error) {
+		r := ledger.Row{Table: table}
 		err := row.Scan(&r.Key, &r.Value)
 		return r, err
 	})
@@ -247,7 +235,7 @@ func (c *client) purge(ctx context.Context, conn *pgx.Conn, t *Transaction) erro
 	if err != nil {
 		return err
 	}
-	t.Deletes = append(t.Deletes, Row{Table: parent, Key: token})
+	t.Deletes = append(t.Deletes, ledger.Row{Table: parent, Key: token})
 	_, err = conn.Exec(ctx, `delete from one.parent where id = $1`, id)
 	return err
 }
@@ -255,7 +243,7 @@ func (c *client) purge(ctx context.Context, conn *pgx.Conn, t *Transaction) erro
 // find reads a register.
 func (c *client) find(ctx context.Context, conn *pgx.Conn, t *Transaction, lock string) (id int, err error) {
 	id = c.dice.IntN(registers)
-	found := Row{Table: register, Key: strconv.Itoa(id)}
+	found := ledger.Row{Table: register, Key: strconv.Itoa(id)}
 	err = conn.QueryRow(ctx, `select token from one.register where id = $1 `+lock, id).Scan(&found.Value)
 	if err == nil {
 		t.Found = &found

@@ -8,8 +8,7 @@ import (
 	"strings"
 
 	"healer/chaos/check"
-	"healer/chaos/history"
-	"healer/chaos/internal/session"
+	"healer/chaos/internal/ledger"
 )
 
 // judge is a history with what follows from it.
@@ -22,7 +21,7 @@ type judge struct {
 
 // end is what some nodes had at the end.
 type end struct {
-	Tables
+	ledger.Tables
 	nodes string
 }
 
@@ -39,22 +38,20 @@ func Judge(h History) (all []check.Violation) {
 		{"whole", j.whole},
 		{"rolled_back", j.rolledBack},
 		{"total", j.total},
-		{"job_once", func() []string { return j.once(job, func(r Row) string { return r.Key }) }},
-		{"name_once", func() []string { return j.once(name, func(r Row) string { return r.Value }) }},
+		{"job_once", func() []string { return j.once(job, func(r ledger.Row) string { return r.Key }) }},
+		{"name_once", func() []string { return j.once(name, func(r ledger.Row) string { return r.Value }) }},
 		{"serial", j.serial},
 		{"orphan", j.orphan},
 		{"linearizable", j.linearizable},
 	} {
-		for _, detail := range session.Abridge(c.find()) {
-			all = append(all, check.Violation{Checker: c.name, Detail: detail})
-		}
+		all = append(all, ledger.Violations(c.name, c.find())...)
 	}
 	return all
 }
 
 func (h History) distinctEnds() (all []end) {
 	for _, node := range slices.Sorted(maps.Keys(h.Ends)) {
-		if i := slices.IndexFunc(all, func(e end) bool { return e.equal(h.Ends[node]) }); i >= 0 {
+		if i := slices.IndexFunc(all, func(e end) bool { return maps.EqualFunc(e.Tables, h.Ends[node], maps.Equal) }); i >= 0 {
 			all[i].nodes += ", " + node
 		} else {
 			all = append(all, end{h.Ends[node], node})
@@ -65,13 +62,13 @@ func (h History) distinctEnds() (all []end) {
 
 // kept reports whether any node has a transaction at the end.
 func (j judge) kept(t Transaction) bool {
-	return slices.ContainsFunc(j.ends, func(e end) bool { return e.has(t.Token) })
+	return slices.ContainsFunc(j.ends, func(e end) bool { return e.Has(t.Token) })
 }
 
 // promised reports whether a transaction was acknowledged, and has no allowance.
 func (j judge) promised(t Transaction) bool {
 	_, unsent := j.unsent[t.Token]
-	return t.Outcome == history.Committed && !unsent
+	return t.Committed() && !unsent
 }
 
 // counts reports whether a write has happened.
@@ -80,13 +77,9 @@ func (j judge) counts(t Transaction) bool { return t.writes() && (j.promised(t) 
 // acknowledged: every node ends with the same transactions: all that were promised, and none that failed.
 func (j judge) acknowledged() (found []string) {
 	for _, t := range j.Transactions {
-		for _, e := range j.ends {
-			switch {
-			case t.Outcome == history.Failed && e.has(t.Token):
-				found = append(found, fmt.Sprintf("%s is on %s, although its client was told: %s", t, e.nodes, t.Error))
-			case t.Outcome != history.Failed && j.counts(t) && !e.has(t.Token):
-				found = append(found, fmt.Sprintf("%s is missing on %s", t, e.nodes))
-			}
+		have, lack := j.ledgers(t)
+		if _, detail := t.Misplaced(t.writes() && j.promised(t), have, lack); detail != "" {
+			found = append(found, fmt.Sprintf("%s %s", t, detail))
 		}
 	}
 	return found
@@ -127,52 +120,31 @@ func (j judge) outOfTurn(t Transaction) string {
 func (j judge) whole() (found []string) {
 	for _, e := range j.ends {
 		want, twice := j.replay(e)
-		found = append(found, twice...)
-		for _, table := range []string{ledger, account, job, name, parent, child, draft} {
-			for _, key := range session.Differing(e.Tables[table], want[table]) {
-				if is, should := e.Tables[table][key], want[table][key]; is != should {
-					found = append(found, fmt.Sprintf("%s %s is %s on %s, and the transactions there make it %s", table, key, shown(is), e.nodes, shown(should)))
-				}
+		for _, detail := range twice {
+			found = append(found, "on "+e.nodes+", "+detail)
+		}
+		for _, table := range []string{ledger.Entries, account, job, name, parent, child, draft} {
+			for _, d := range e.Differences(want, table) {
+				found = append(found, "on "+e.nodes+", "+d.Value)
 			}
 		}
 	}
 	return found
 }
 
-func shown(value string) string {
-	if value == "" {
-		return "absent"
-	}
-	return strconv.Quote(value)
-}
-
 // replay returns the rows that the transactions in a ledger make, and the deletions that have nothing to delete.
-// Their order does not matter: a row is put once and deleted once, and sums commute.
-func (j judge) replay(e end) (want Tables, wrong []string) {
-	want = Tables{}
-	added := map[string]int64{}
-	there := slices.DeleteFunc(slices.Clone(j.Transactions), func(t Transaction) bool { return !e.has(t.Token) })
-	for _, t := range there {
-		for _, r := range t.Puts {
-			want.put(r)
-		}
-		for key, amount := range t.Adds {
-			added[key] += amount
-		}
-	}
+func (j judge) replay(e end) (want ledger.Tables, wrong []string) {
+	want = ledger.Tables{}
 	for i := range accounts {
-		key := strconv.Itoa(i)
-		want.put(Row{account, key, strconv.FormatInt(opening+added[key], 10)})
+		want.Put(account, strconv.Itoa(i), strconv.Itoa(opening))
 	}
-	for _, t := range there {
-		for _, r := range t.Deletes {
-			if _, ok := want[r.Table][r.Key]; !ok {
-				wrong = append(wrong, fmt.Sprintf("%s has deleted %s %s, which on %s was never made, or deleted by another too", t, r.Table, r.Key, e.nodes))
-			}
-			delete(want[r.Table], r.Key)
+	var there []ledger.Transaction
+	for _, t := range j.Transactions {
+		if e.Has(t.Token) {
+			there = append(there, t.Transaction)
 		}
 	}
-	return want, wrong
+	return want, want.Replay(there)
 }
 
 // rolledBack: nothing that a client has rolled back to a savepoint is in any read, or on a node at the end.
@@ -184,12 +156,7 @@ func (j judge) rolledBack() (found []string) {
 			}
 		}
 	}
-	for _, t := range j.Transactions {
-		if t.Audit != nil && t.Audit.RolledBack > 0 {
-			found = append(found, fmt.Sprintf("%s has read %d drafts that were rolled back", t, t.Audit.RolledBack))
-		}
-	}
-	return found
+	return append(found, j.audited("%d drafts that were rolled back", func(a *Audit) int64 { return a.RolledBack }, 0)...)
 }
 
 // total: transfers keep the total, in every read and at the end.
@@ -205,16 +172,11 @@ func (j judge) total() (found []string) {
 			found = append(found, fmt.Sprintf("the accounts end with a total of %d on %s, not %d", total, e.nodes, want))
 		}
 	}
-	for _, t := range j.Transactions {
-		if t.Audit != nil && t.Audit.Total != want {
-			found = append(found, fmt.Sprintf("%s has read a total of %d, not %d", t, t.Audit.Total, want))
-		}
-	}
-	return found
+	return append(found, j.audited("a total of %d", func(a *Audit) int64 { return a.Total }, want)...)
 }
 
 // once: no two transactions that count got the same thing of a table.
-func (j judge) once(table string, thing func(Row) string) (found []string) {
+func (j judge) once(table string, thing func(ledger.Row) string) (found []string) {
 	first := map[string]Transaction{}
 	for _, t := range j.Transactions {
 		for _, r := range t.Puts {
@@ -236,7 +198,7 @@ const uniqueViolation = "23505"
 
 // serial: a sequence gives no number twice.
 func (j judge) serial() []string {
-	found := j.once(parent, func(r Row) string { id, _, _ := strings.Cut(r.Value, " "); return id })
+	found := j.once(parent, func(r ledger.Row) string { id, _, _ := strings.Cut(r.Value, " "); return id })
 	for _, t := range j.Transactions {
 		if t.Code == uniqueViolation {
 			found = append(found, fmt.Sprintf("%s: %s", t, t.Error))
@@ -255,9 +217,14 @@ func (j judge) orphan() (found []string) {
 			}
 		}
 	}
+	return append(found, j.audited("%d children without a parent", func(a *Audit) int64 { return a.Orphans }, 0)...)
+}
+
+// audited finds the audits that have read a wrong figure.
+func (j judge) audited(format string, figure func(*Audit) int64, want int64) (found []string) {
 	for _, t := range j.Transactions {
-		if t.Audit != nil && t.Audit.Orphans > 0 {
-			found = append(found, fmt.Sprintf("%s has read %d children without a parent", t, t.Audit.Orphans))
+		if t.Audit != nil && figure(t.Audit) != want {
+			found = append(found, fmt.Sprintf("%s has read "+format+", not %d", t, figure(t.Audit), want))
 		}
 	}
 	return found

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/ledger"
 )
 
 const ms = time.Millisecond
@@ -18,7 +19,7 @@ type story struct{ History }
 // write adds a transaction that takes 10 ms and is acknowledged.
 func (s *story) write(token, node string, at time.Duration, t Transaction) {
 	t.Token, t.Node, t.Began, t.Ended, t.Outcome = token, node, at, at+10*ms, history.Committed
-	t.Puts = append(t.Puts, Row{ledger, token, node})
+	t.Put(ledger.Entries, token, node)
 	s.Transactions = append(s.Transactions, t)
 }
 
@@ -36,16 +37,7 @@ func (s *story) arrive(tokens ...string) {
 	for _, token := range tokens {
 		t := s.of(token)
 		for _, e := range s.Ends {
-			for _, r := range t.Puts {
-				e.put(r)
-			}
-			for _, r := range t.Deletes {
-				delete(e[r.Table], r.Key)
-			}
-			for key, amount := range t.Adds {
-				balance, _ := strconv.ParseInt(e[account][key], 10, 64)
-				e[account][key] = strconv.FormatInt(balance+amount, 10)
-			}
+			e.Replay([]ledger.Transaction{t.Transaction})
 			if t.Found != nil {
 				e[register][t.Found.Key] = token
 			}
@@ -53,32 +45,43 @@ func (s *story) arrive(tokens ...string) {
 	}
 }
 
-func (s *story) everywhere(r Row) {
+func (s *story) everywhere(table, key, value string) {
 	for _, e := range s.Ends {
-		e.put(r)
+		e.Put(table, key, value)
 	}
 }
 
-func puts(table, key, value string) Transaction { return Transaction{Puts: []Row{{table, key, value}}} }
+func puts(table, key, value string) (t Transaction) {
+	t.Put(table, key, value)
+	return t
+}
 
-func finds(key, value string) Transaction { return Transaction{Found: &Row{register, key, value}} }
+func deletesParent() Transaction {
+	return Transaction{Transaction: ledger.Transaction{Deletes: []ledger.Row{{Table: parent, Key: "parent"}}}}
+}
 
-func transfer() Transaction { return Transaction{Adds: map[string]int64{"0": -5, "9": 5}} }
+func finds(key, value string) Transaction {
+	return Transaction{Found: &ledger.Row{Table: register, Key: key, Value: value}}
+}
+
+func transfer() Transaction {
+	return Transaction{Transaction: ledger.Transaction{Adds: map[string]int64{"0": -5, "9": 5}}}
+}
 
 // failover is a sound history, in which all transactions of the old primary whose tokens begin with "lost" are gone.
 func failover() *story {
-	s := &story{History{Ends: map[string]Tables{}, Faults: []history.FaultRecord{
+	s := &story{History{Ends: map[string]ledger.Tables{}, Faults: []history.FaultRecord{
 		{Kind: "link_cut", Target: "n1", From: 400 * ms, Made: 410 * ms, Until: 3000 * ms},
 		{Kind: "node_kill", Target: "n1", From: 900 * ms, Made: 910 * ms, Until: 3000 * ms},
 	}}}
 	for _, n := range []string{"n1", "n2", "n3"} {
-		s.Ends[n] = Tables{}
+		s.Ends[n] = ledger.Tables{}
 	}
 	for i := range accounts {
-		s.everywhere(Row{account, strconv.Itoa(i), strconv.Itoa(opening)})
+		s.everywhere(account, strconv.Itoa(i), strconv.Itoa(opening))
 	}
 	for i := range registers {
-		s.everywhere(Row{register, strconv.Itoa(i), ""})
+		s.everywhere(register, strconv.Itoa(i), "")
 	}
 	s.write("transfer", "n1", 100*ms, transfer())
 	s.write("parent", "n1", 120*ms, puts(parent, "parent", "1 of parent"))
@@ -96,7 +99,7 @@ func failover() *story {
 
 	s.write("job", "n2", 1100*ms, puts(job, "0", "job"))
 	s.write("name", "n2", 1120*ms, puts(name, "name", "user 0"))
-	s.write("purge", "n2", 1140*ms, Transaction{Deletes: []Row{{Table: parent, Key: "parent"}}})
+	s.write("purge", "n2", 1140*ms, deletesParent())
 	s.write("next swap", "n2", 1160*ms, finds("0", "swap"))
 	s.read("n2", 1180*ms, finds("1", ""))
 	s.read("n2", 1200*ms, Transaction{Audit: &Audit{Total: accounts * opening}})
@@ -135,14 +138,14 @@ func TestJudge(t *testing.T) {
 		{"a returned primary serves with one", func(s *story) {
 			s.OneWriter = true
 			had := map[string]bool{"lost transfer": true}
-			for token := range s.Ends["n1"][ledger] {
+			for token := range s.Ends["n1"][ledger.Entries] {
 				had[token] = true
 			}
 			s.Moves = append(s.Moves, Move{From: "n2", To: "n1", At: 9000 * ms, Had: map[string]map[string]bool{"n1": had}})
 		}, []string{"succession"}},
 		{"the returned node keeps one to itself", func(s *story) {
-			s.Ends["n1"].put(Row{ledger, "lost quiet swap", "n1"})
-			s.Ends["n1"].put(Row{register, "1", "lost quiet swap"})
+			s.Ends["n1"].Put(ledger.Entries, "lost quiet swap", "n1")
+			s.Ends["n1"].Put(register, "1", "lost quiet swap")
 		}, []string{"acknowledged", "linearizable"}},
 		{"a switchover loses them", func(s *story) { s.Faults[1].Kind, s.Faults[1].Target = "switchover", "n1>n2" }, unexcused},
 		{"SIGTERM loses them", func(s *story) { s.Faults[1].Kind = "agent_stop" }, unexcused},
@@ -156,22 +159,22 @@ func TestJudge(t *testing.T) {
 		}, []string{"succession"}},
 		{"the new primary's commit is gone", func(s *story) { s.write("gone", "n2", 1500*ms, transfer()) }, []string{"acknowledged"}},
 		{"a failed transaction is there", func(s *story) { s.of("job").Outcome = history.Failed }, []string{"acknowledged"}},
-		{"half a transfer arrives", func(s *story) { s.everywhere(Row{account, "9", "1010"}) }, []string{"whole", "total"}},
-		{"only its row of the ledger arrives", func(s *story) { s.everywhere(Row{ledger, "lost transfer", "n1"}) }, []string{"whole"}},
-		{"one node keeps a deleted row", func(s *story) { s.Ends["n3"].put(Row{parent, "parent", "1 of parent"}) }, []string{"whole"}},
+		{"half a transfer arrives", func(s *story) { s.everywhere(account, "9", "1010") }, []string{"whole", "total"}},
+		{"only its row of the ledger arrives", func(s *story) { s.everywhere(ledger.Entries, "lost transfer", "n1") }, []string{"whole"}},
+		{"one node keeps a deleted row", func(s *story) { s.Ends["n3"].Put(parent, "parent", "1 of parent") }, []string{"whole"}},
 		{"a row is deleted twice", func(s *story) {
-			s.write("again", "n2", 1500*ms, Transaction{Deletes: s.of("purge").Deletes})
+			s.write("again", "n2", 1500*ms, deletesParent())
 			s.arrive("again")
 		}, []string{"whole"}},
 		{"a read has another total", func(s *story) { s.read("n2", 1500*ms, Transaction{Audit: &Audit{Total: 7}}) }, []string{"total"}},
 		{"one node has a rolled-back row", func(s *story) {
-			s.Ends["n3"].put(Row{draft, "job 1", undone})
+			s.Ends["n3"].Put(draft, "job 1", undone)
 		}, []string{"whole", "rolled_back"}},
 		{"a read has a rolled-back row", func(s *story) {
 			s.read("n2", 1500*ms, Transaction{Audit: &Audit{Total: accounts * opening, RolledBack: 1}})
 		}, []string{"rolled_back"}},
 		{"a row from before a savepoint is gone", func(s *story) {
-			s.of("job").Puts = append(s.of("job").Puts, Row{draft, "job before", "kept"})
+			s.of("job").Put(draft, "job before", "kept")
 		}, []string{"whole"}},
 		{"a job runs twice", func(s *story) { s.arrive("lost job", "job") }, []string{"job_once"}},
 		{"a name is given twice", func(s *story) { s.arrive("lost name") }, []string{"name_once"}},
@@ -190,7 +193,7 @@ func TestJudge(t *testing.T) {
 		{"a late write replaces a newer one", func(s *story) { s.arrive("lost swap") }, []string{"linearizable"}},
 		{"a read is stale", func(s *story) { s.read("n2", 1500*ms, finds("0", "swap")) }, []string{"linearizable"}},
 		{"a lost write is read after the failover", func(s *story) { s.read("n1", 1500*ms, finds("0", "lost swap")) }, []string{"linearizable"}},
-		{"a register ends with an old value", func(s *story) { s.everywhere(Row{register, "0", "swap"}) }, []string{"linearizable"}},
+		{"a register ends with an old value", func(s *story) { s.everywhere(register, "0", "swap") }, []string{"linearizable"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := failover()
@@ -209,11 +212,8 @@ func TestJudge(t *testing.T) {
 }
 
 func TestUnsent(t *testing.T) {
-	if got := failover().Unsent(); got != 6 {
-		t.Errorf("%d transactions have the allowance, want 6", got)
-	}
-	if s := failover(); s.Acknowledged() != 13 || s.Lost() != 6 {
-		t.Errorf("%d of %d acknowledged writes are lost, want 6 of 13", s.Lost(), s.Acknowledged())
+	if acknowledged, unsent, lost := failover().Count(); acknowledged != 13 || unsent != 6 || lost != 6 {
+		t.Errorf("of %d acknowledged writes %d have the allowance and %d are lost, want 13, 6 and 6", acknowledged, unsent, lost)
 	}
 }
 

@@ -6,8 +6,6 @@ import (
 	"strconv"
 
 	"github.com/anishathalye/porcupine"
-
-	"healer/chaos/history"
 )
 
 // access finds one value in a register, and leaves another or the same. Every write says what it replaced, so
@@ -57,7 +55,7 @@ func (j judge) accesses(key string) (ops []porcupine.Operation) {
 			if !j.promised(t) {
 				ended = someTime
 			}
-		case t.writes(), t.Outcome != history.Committed:
+		case t.writes(), !t.Committed():
 			continue
 		case sawUnsent && t.Began < left.At: // it shares the allowance of the write that it saw
 			continue

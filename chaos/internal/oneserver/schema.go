@@ -6,18 +6,15 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"healer/chaos/internal/session"
-	"healer/chaos/workload"
+	"healer/chaos/internal/ledger"
 )
 
 // Namespace is the schema with the application's tables.
 const Namespace = "one"
 
-// The tables.
+// The tables, beside the ledger.
 const (
-	// ledger gets a row from every transaction that writes, so it shows which of them a node has.
-	ledger   = "ledger"
-	account  = "account"
+	account  = ledger.Accounts
 	job      = "job"
 	name     = "name"
 	parent   = "parent"
@@ -69,21 +66,13 @@ const allRows = `select 'ledger', token, node from one.ledger
 	union all select 'register', id::text, token from one.register
 	union all select 'draft', id, ` + draftValue + ` from one.draft`
 
-// Read returns what each node has.
-func Read(ctx context.Context, nodes []workload.Node) (map[string]Tables, error) {
-	all := map[string]Tables{}
-	for _, n := range nodes {
-		has := Tables{}
-		err := session.Do(ctx, n.On, func(conn *pgx.Conn) error {
-			var r Row
-			rows := session.Query(ctx, conn, allRows)
-			_, err := pgx.ForEachRow(rows, []any{&r.Table, &r.Key, &r.Value}, func() error { has.put(r); return nil })
-			return err
-		})
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", n.Name, err)
-		}
-		all[n.Name] = has
-	}
-	return all, nil
+// Read returns the history with what these nodes have now. The clients must have stopped.
+func (a *App) Read(ctx context.Context, nodes []string) (h History, err error) {
+	h.OneWriter, h.Quorum = a.opts.OneWriter, a.opts.Quorum
+	h.Transactions, h.Moves, h.LastError = a.transactions.All(), a.moves.All(), a.troubles.Last().at
+	h.Ends, err = ledger.Read(ctx, a.opts.Run, nodes, func(ctx context.Context, conn *pgx.Conn) (ledger.Tables, error) {
+		has := ledger.Tables{}
+		return has, has.Select(ctx, conn, allRows)
+	})
+	return h, err
 }

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"healer/chaos/history"
 	"healer/chaos/internal/session"
 	"healer/internal/concurrent/beat"
 )
@@ -34,12 +34,10 @@ type client struct {
 	dice     *rand.Rand
 	sessions map[string]*session.Kept
 	trail    trail
-	eased    atomic.Bool
-
-	mu     sync.Mutex
-	writes []Write
-	// trouble is why it did not write in its latest turn.
-	trouble error
+	eased    *atomic.Bool
+	writes   session.Log[Write]
+	// trouble has why it did not write in each turn.
+	trouble session.Log[error]
 }
 
 func (c *client) String() string { return fmt.Sprintf("client %d of %s", c.id, c.table) }
@@ -50,10 +48,7 @@ func (c *client) run(ctx context.Context) {
 		defer c.sessions[n.Name].Close()
 	}
 	for beat.Sleep(ctx, c.pause()) {
-		err := c.turn(ctx)
-		c.mu.Lock()
-		c.trouble = err
-		c.mu.Unlock()
+		c.trouble.Add(c.turn(ctx))
 	}
 }
 
@@ -71,15 +66,15 @@ func (c *client) turn(ctx context.Context) error {
 	defer cancel()
 	current := c.trail.latest().Node
 	if wanted := c.wanted(current); wanted != current && c.admit(ctx, wanted) == nil {
-		return c.write(ctx, Write{Node: wanted})
+		return c.write(ctx, wanted, false)
 	}
 	err := c.admit(ctx, current)
 	if err == nil {
-		return c.write(ctx, Write{Node: current})
+		return c.write(ctx, current, false)
 	}
 	// A tenant insists on one node, so that some arrive at a laggard as soon as that lets them.
 	if refuge := c.beside(current, c.id); c.table == account && c.mayMove(ctx, current, refuge) {
-		return c.write(ctx, Write{Node: refuge, Moved: true})
+		return c.write(ctx, refuge, true)
 	}
 	return err
 }
@@ -97,7 +92,7 @@ func (c *client) wanted(current string) string {
 
 // beside returns one of the other nodes.
 func (c *client) beside(node string, choice int) string {
-	others := slices.DeleteFunc(c.opts.names(), func(n string) bool { return n == node })
+	others := slices.DeleteFunc(c.opts.Names(), func(n string) bool { return n == node })
 	return others[choice%len(others)]
 }
 
@@ -147,28 +142,24 @@ func (c *client) open(ctx context.Context, node string) error {
 	return c.open(ctx, node) // the answer may be from before a restart of the server
 }
 
-// write draws the rest of a write, makes it and records it.
-func (c *client) write(ctx context.Context, w Write) (err error) {
-	w.Number = len(c.writes) + 1
+// write draws a write, makes it and records it.
+func (c *client) write(ctx context.Context, node string, moved bool) error {
+	w := writeOn(node)
+	w.Number, w.Moved = len(c.writes.All())+1, moved
 	w.Command, w.IDs, w.Amounts = c.draw()
-	w.Began = time.Since(c.opts.Start)
-	w.Outcome, err = c.transact(ctx, c.sessions[w.Node].Conn, &w)
-	w.Ended = time.Since(c.opts.Start)
+	err := c.opts.Make(&w.Attempt, func() (history.Outcome, error) { return c.transact(ctx, c.sessions[node].Conn, &w) })
 	if err != nil {
-		w.Error = err.Error()
-		c.sessions[w.Node].Close()
+		c.sessions[node].Close()
 	}
 	c.trail = c.trail.after(w)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.writes = append(c.writes, w)
+	c.writes.Add(w)
 	return err
 }
 
 func (c *client) draw() (command string, ids, amounts []int) {
 	amount := 1 + c.dice.IntN(999)
 	absent := len(c.trail.latest().Left) == 0
-	deletes := c.table != counter && len(c.writes) >= firstDelete
+	deletes := c.table != counter && len(c.writes.All()) >= firstDelete
 	switch {
 	case c.table == account && absent:
 		return insertRows, []int{0, 1, 2}, make([]int, accounts)

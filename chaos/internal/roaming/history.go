@@ -3,9 +3,8 @@ package roaming
 import (
 	"fmt"
 	"slices"
-	"time"
 
-	"healer/chaos/history"
+	"healer/chaos/internal/ledger"
 )
 
 // History is all that is known of a run, by client.
@@ -46,13 +45,11 @@ const (
 	deleteRows = "DELETE"
 )
 
-// Write is a transaction as its client saw it. Times count from the start of the run.
+// Write is a transaction as its client saw it.
 type Write struct {
 	// Number counts the client's transactions from 1.
-	Number int           `json:"number"`
-	Node   string        `json:"node"`
-	Began  time.Duration `json:"began"`
-	Ended  time.Duration `json:"ended"`
+	Number int `json:"number"`
+	ledger.Attempt
 	// Moved: a tenant has come to this node because its own had failed.
 	Moved bool `json:"moved,omitempty"`
 	// Changes are those that releases had made to the table on that node.
@@ -64,10 +61,9 @@ type Write struct {
 	Amounts []int  `json:"amounts"`
 	// Left has all rows of the client, as it read them before COMMIT.
 	Left []Row `json:"left"`
-
-	Outcome history.Outcome `json:"outcome"`
-	Error   string          `json:"error,omitempty"`
 }
+
+func writeOn(node string) Write { return Write{Attempt: ledger.Attempt{Node: node}} }
 
 func (w Write) String() string {
 	text := fmt.Sprintf("#%d on %s, %.3fs to %.3fs: %s rows %v by %v left %v: %s",
@@ -94,7 +90,7 @@ func (h History) Count() (c Counts) {
 		c.Transactions += len(s.Writes)
 		previous := ""
 		for _, w := range s.Writes {
-			if w.Outcome != history.Committed {
+			if !w.Committed() {
 				continue
 			}
 			c.Acknowledged++

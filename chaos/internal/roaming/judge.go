@@ -8,7 +8,7 @@ import (
 
 	"healer/chaos/check"
 	"healer/chaos/history"
-	"healer/chaos/internal/session"
+	"healer/chaos/internal/ledger"
 )
 
 // LostWrite is the checker of writes that have built on a wrong row. No repair can take that back.
@@ -42,15 +42,11 @@ func (s Story) judge() *check.Violation {
 	var rows []Row
 	for i, w := range s.Writes {
 		have, lack := s.ledgers(w)
-		switch {
-		case w.Outcome == history.Committed && len(lack) > 0:
-			return s.violation(i, "acknowledged", "#%d was acknowledged, but is not on %v", w.Number, lack)
-		case len(have) == 0:
+		if checker, detail := w.Misplaced(w.Committed(), have, lack); checker != "" {
+			return s.violation(i, checker, "#%d %s", w.Number, detail)
+		}
+		if len(have) == 0 {
 			continue
-		case w.Outcome == history.Failed:
-			return s.violation(i, "phantom", "#%d had failed, but is on %v", w.Number, have)
-		case len(lack) > 0:
-			return s.violation(i, "whole", "#%d got no answer, and is on %v but not on %v", w.Number, have, lack)
 		}
 		rows = w.apply(rows)
 		// Nothing is promised of rows that it has only read.
@@ -72,7 +68,7 @@ func (s Story) judge() *check.Violation {
 
 // ledgers returns the nodes whose ledgers have a write, and the others.
 func (s Story) ledgers(w Write) (have, lack []string) {
-	return session.Holders(s.Ends, func(end State) bool { return end.has(w) })
+	return ledger.Holders(s.Ends, func(end State) bool { return end.has(w) })
 }
 
 // violation adds the history around the write with that index.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/ledger"
 )
 
 const acked, failed, unknown = history.Committed, history.Failed, history.Unknown
@@ -14,8 +15,8 @@ const acked, failed, unknown = history.Committed, history.Failed, history.Unknow
 func wrote(number int, node, command string, amount int, outcome history.Outcome, left ...Row) Write {
 	at := time.Duration(number) * time.Second
 	return Write{
-		Number: number, Node: node, Began: at, Ended: at + time.Millisecond,
-		Command: command, IDs: []int{0}, Amounts: []int{amount}, Outcome: outcome, Left: left,
+		Number: number, Attempt: ledger.Attempt{Node: node, Began: at, Ended: at + time.Millisecond, Outcome: outcome},
+		Command: command, IDs: []int{0}, Amounts: []int{amount}, Left: left,
 	}
 }
 
@@ -25,7 +26,7 @@ func transfer(number int, node string, from, to, amount int, outcome history.Out
 	return w
 }
 
-func state(rows []Row, ledger ...int) State { return State{rows, ledger} }
+func state(rows []Row, numbers ...int) State { return State{rows, numbers} }
 
 func TestJudge(t *testing.T) {
 	var (
@@ -39,8 +40,8 @@ func TestJudge(t *testing.T) {
 		again   = wrote(3, "n3", insertRows, 7, acked, Row{0, 7, 3})
 
 		opened = Write{
-			Number: 1, Node: "n1", Command: insertRows, IDs: []int{0, 1, 2}, Amounts: []int{0, 0, 0},
-			Outcome: acked, Left: []Row{{0, 0, 1}, {1, 0, 1}, {2, 0, 1}},
+			Number: 1, Command: insertRows, IDs: []int{0, 1, 2}, Amounts: []int{0, 0, 0},
+			Attempt: ledger.Attempt{Node: "n1", Outcome: acked}, Left: []Row{{0, 0, 1}, {1, 0, 1}, {2, 0, 1}},
 		}
 		doubt    = transfer(2, "n1", 0, 1, 100, unknown, Row{0, -100, 2}, Row{1, 100, 2}, Row{2, 0, 1})
 		told     = transfer(2, "n1", 0, 1, 100, acked, doubt.Left...)

@@ -4,8 +4,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-
-	"healer/chaos/history"
 )
 
 // LateWrite is one that a release of its table has missed: neither transaction saw the other.
@@ -20,7 +18,7 @@ type LateWrite struct {
 func (h History) LateWrites(attempts []Attempt) (all []LateWrite) {
 	for _, s := range h {
 		for _, w := range s.Writes {
-			if have, _ := s.ledgers(w); w.Outcome != history.Committed && len(have) == 0 {
+			if have, _ := s.ledgers(w); !w.Committed() && len(have) == 0 {
 				continue
 			}
 			late, fenced := false, true
@@ -39,7 +37,7 @@ func (h History) LateWrites(attempts []Attempt) (all []LateWrite) {
 }
 
 func (a *Attempt) missed(s Story, w Write) bool {
-	if a.Outcome != history.Committed || !slices.Contains(a.Tables, s.Table) {
+	if !a.Committed() || !slices.Contains(a.Tables, s.Table) {
 		return false
 	}
 	return w.Number > a.Seen[s.Client] && !slices.Contains(w.Changes, a.Change)

@@ -1,6 +1,10 @@
 package roaming
 
-import "testing"
+import (
+	"testing"
+
+	"healer/chaos/internal/ledger"
+)
 
 func TestLateWrites(t *testing.T) {
 	converted := wrote(5, "n3", updateRows, 1, acked)
@@ -28,9 +32,9 @@ func TestLateWrites(t *testing.T) {
 		"no table is named": {1, "n2", "a link has stopped", 1, false},
 	} {
 		late := h.LateWrites([]Attempt{
-			{Change: convert, Tables: []string{item}, Outcome: failed},
-			{Change: convert, Tables: []string{item}, Outcome: acked, Seen: map[int]int{7: c.seen}, Fenced: []string{c.fenced}},
-			{Change: fill, Tables: []string{counter}, Outcome: acked},
+			{Change: convert, Tables: []string{item}, Attempt: ledger.Attempt{Outcome: failed}},
+			{Change: convert, Tables: []string{item}, Attempt: ledger.Attempt{Outcome: acked}, Seen: map[int]int{7: c.seen}, Fenced: []string{c.fenced}},
+			{Change: fill, Tables: []string{counter}, Attempt: ledger.Attempt{Outcome: acked}},
 		})
 		if got := OnlyFenced(c.status, late); len(late) != c.late || got != c.want {
 			t.Errorf("%s: only of fenced nodes: %t; late are %v", name, got, late)

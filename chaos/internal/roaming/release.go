@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/ledger"
 	"healer/chaos/internal/session"
 	"healer/internal/concurrent/beat"
 	"healer/postgres/mark"
@@ -21,21 +21,16 @@ import (
 // attemptLimit outlasts the wait for the lock on all nodes.
 const attemptLimit = 40 * time.Second
 
-// Attempt is one transaction of the migration tool. Times count from the start of the run.
+// Attempt is one transaction of the migration tool.
 type Attempt struct {
 	Change string   `json:"change"`
 	Tables []string `json:"tables"`
 	// Together: the statements were sent in one string.
-	Together bool          `json:"together,omitempty"`
-	Node     string        `json:"node"`
-	Began    time.Duration `json:"began"`
-	Ended    time.Duration `json:"ended"`
+	Together bool `json:"together,omitempty"`
+	ledger.Attempt
 	// Seen has the number of each client's latest write that it saw, and Fenced the nodes that its server fenced.
 	Seen   map[int]int `json:"seen,omitempty"`
 	Fenced []string    `json:"fenced,omitempty"`
-
-	Outcome history.Outcome `json:"outcome"`
-	Error   string          `json:"error,omitempty"`
 }
 
 // tool is a migration tool. It runs one release after the other, each in a transaction with its entry in a history.
@@ -50,8 +45,8 @@ type tool struct {
 	attempts []Attempt
 	due      int
 	done     int
-	// trouble is why the current release is not done.
-	trouble error
+	// trouble has why each try did not finish its release.
+	trouble session.Log[error]
 }
 
 func changes() []string {
@@ -76,7 +71,7 @@ func (a *App) Released() ([]Attempt, error) {
 	defer a.tool.mu.Unlock()
 	var err error
 	if a.tool.done < a.tool.due {
-		err = errors.Join(fmt.Errorf("release %d has not committed", a.tool.done+1), a.tool.trouble)
+		err = errors.Join(fmt.Errorf("release %d has not committed", a.tool.done+1), a.tool.trouble.Last())
 	}
 	return slices.Clone(a.tool.attempts), err
 }
@@ -88,7 +83,7 @@ func (t *tool) note(change func()) {
 }
 
 func (t *tool) run(ctx context.Context) {
-	dice := rand.New(rand.NewPCG(t.opts.Seed, uint64(t.id)))
+	dice := t.opts.Dice(t.id)
 	for _, i := range dice.Perm(len(changes())) {
 		tables := []string{counter, item, keyless, account}
 		dice.Shuffle(len(tables), func(i, j int) { tables[i], tables[j] = tables[j], tables[i] })
@@ -109,7 +104,7 @@ func (t *tool) run(ctx context.Context) {
 func (t *tool) release(ctx context.Context, next Attempt) bool {
 	for {
 		err := t.try(ctx, next)
-		t.note(func() { t.trouble = err })
+		t.trouble.Add(err)
 		if err == nil {
 			return true
 		}
@@ -131,7 +126,7 @@ func (t *tool) refuge(ctx context.Context, node string) string {
 	if t.opts.Agents.Writable(ctx, node) {
 		return node
 	}
-	names := t.opts.names()
+	names := t.opts.Names()
 	other := names[(slices.Index(names, node)+1)%len(names)]
 	last := t.unanswered()
 	if last == nil {
@@ -158,7 +153,7 @@ func (t *tool) try(ctx context.Context, a Attempt) error {
 	if !t.opts.Agents.Writable(ctx, a.Node) {
 		return fmt.Errorf("%s is not /writable", a.Node)
 	}
-	conn, err := t.opts.on(a.Node).Connect(ctx)
+	conn, err := t.opts.On(a.Node).Connect(ctx)
 	if err != nil {
 		return err
 	}
@@ -178,15 +173,12 @@ func (t *tool) try(ctx context.Context, a Attempt) error {
 	if has != t.done {
 		return fmt.Errorf("%s has %d releases, and %d have committed", a.Node, has, t.done)
 	}
-	a.Began, a.Outcome = time.Since(t.opts.Start), history.Failed
-	err = a.migrate(ctx, conn)
-	if err == nil {
-		a.Outcome, err = session.Commit(ctx, conn)
-	}
-	a.Ended = time.Since(t.opts.Start)
-	if err != nil {
-		a.Error = err.Error()
-	}
+	err = t.opts.Make(&a.Attempt, func() (history.Outcome, error) {
+		if err := a.migrate(ctx, conn); err != nil {
+			return history.Failed, err
+		}
+		return session.Commit(ctx, conn)
+	})
 	t.note(func() { t.attempts = append(t.attempts, a) })
 	return err
 }

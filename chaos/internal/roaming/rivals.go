@@ -17,7 +17,7 @@ const rivalSQL = `begin; with n as (insert into roaming.name values (gen_random_
 // PlantRivals gives one name to two owners, on two nodes at once. Only a person can choose between them.
 func (a *App) PlantRivals(ctx context.Context) error {
 	var open []*pgx.Conn
-	for _, n := range a.nodes[:2] {
+	for _, n := range a.opts.Nodes[:2] {
 		conn, err := n.On.Connect(ctx)
 		if err != nil {
 			return err

@@ -38,8 +38,8 @@ func TestWhereAClientMayWrite(t *testing.T) {
 }
 
 func TestWhenATenantNeedNotLook(t *testing.T) {
-	on := func(node string) Write { return Write{Number: 1, Node: node, Outcome: acked} }
-	doubt := Write{Number: 2, Node: "n1", Outcome: unknown}
+	on := func(node string) Write { return wrote(1, node, updateRows, 1, acked) }
+	doubt := wrote(2, "n1", updateRows, 1, unknown)
 	for name, c := range map[string]struct {
 		trail trail
 		want  bool
@@ -56,7 +56,7 @@ func TestWhenATenantNeedNotLook(t *testing.T) {
 }
 
 func trailOf(writes ...Write) trail {
-	t := trail{{Node: "n1"}}
+	t := trail{writeOn("n1")}
 	for _, w := range writes {
 		t = t.after(w)
 	}

@@ -31,6 +31,18 @@ func Pause(dice *rand.Rand, mean time.Duration) time.Duration {
 	return mean/2 + time.Duration(dice.Int64N(int64(mean)))
 }
 
+// Weighted draws one of all, each as often as its weight says.
+func Weighted[T any](dice *rand.Rand, all []T, weight func(T) int) T {
+	sum := 0
+	for _, x := range all {
+		sum += weight(x)
+	}
+	for at := dice.IntN(sum) - weight(all[0]); at >= 0; at -= weight(all[0]) {
+		all = all[1:]
+	}
+	return all[0]
+}
+
 // Log is what clients have recorded. Several may use it at once.
 type Log[T any] struct {
 	mu  sync.Mutex
@@ -49,4 +61,12 @@ func (l *Log[T]) All() []T {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clip(l.all)
+}
+
+// Last returns the latest entry, or a zero one.
+func (l *Log[T]) Last() (last T) {
+	if all := l.All(); len(all) > 0 {
+		last = all[len(all)-1]
+	}
+	return last
 }

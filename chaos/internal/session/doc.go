@@ -1,5 +1,5 @@
 // Package session has what the applications of chaos runs share: their clients' sessions and turns, the outcome of a
-// commit, the log of what clients were told, and the reading of ledgers for a verdict.
+// commit, and the log of what clients were told.
 //
 // It must never import the parts that heal, because package workload uses it.
 package session

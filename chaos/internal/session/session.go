@@ -125,14 +125,22 @@ func Refused(err error) bool {
 	return errors.As(err, &told) && told.SeverityUnlocalized == "ERROR"
 }
 
-// Commit commits the session's transaction, and says what its client knows afterwards.
-func Commit(ctx context.Context, conn *pgx.Conn) (history.Outcome, error) {
-	_, err := conn.Exec(ctx, `commit`)
+// OutcomeOf says what a client knows after the statement that commits has returned this error.
+func OutcomeOf(err error) history.Outcome {
 	switch {
 	case err == nil:
-		return history.Committed, nil
+		return history.Committed
 	case Refused(err):
-		return history.Failed, err
+		return history.Failed
 	}
-	return history.Unknown, err
+	return history.Unknown
+}
+
+// Commit commits the session's transaction, and says what its client knows afterwards.
+func Commit(ctx context.Context, conn *pgx.Conn) (history.Outcome, error) {
+	tag, err := conn.Exec(ctx, `commit`)
+	if err == nil && tag.String() != "COMMIT" {
+		return history.Failed, fmt.Errorf("the server answered %s to COMMIT", tag)
+	}
+	return OutcomeOf(err), err
 }

@@ -7,8 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"healer/chaos/internal/session"
-	"healer/chaos/scenario"
+	"healer/chaos/internal/trial"
 	"healer/chaos/workload"
 	"healer/internal/concurrent/beat"
 )
@@ -22,13 +21,13 @@ func Schema() []string {
 
 // Options describe an application and its cluster.
 type Options struct {
-	scenario.Application
+	trial.Commands
 	Nodes []Node
 	// OneWriter is set if there is one client, which follows the primary.
 	OneWriter bool
 	// Serves reports whether a node's agent lets clients write to it.
 	Serves func(ctx context.Context, node string) bool
-	// Dir gets the commands' output.
+	// Dir gets the commands' output, in files *.out.
 	Dir string
 	// Limit is how long the set-up or a check may take.
 	Limit time.Duration
@@ -38,12 +37,11 @@ type Options struct {
 type App struct {
 	o     Options
 	seats []*seat
-	stop  func()
 }
 
 // New returns an application that has not run anything yet.
 func New(o Options) *App {
-	a := &App{o: o, stop: func() {}}
+	a := &App{o: o}
 	if o.OneWriter {
 		a.seats = []*seat{{app: a, name: "primary", nodes: o.Nodes}}
 		return a
@@ -52,12 +50,6 @@ func New(o Options) *App {
 		a.seats = append(a.seats, &seat{app: a, name: n.Name, nodes: o.Nodes[i : i+1]})
 	}
 	return a
-}
-
-// Logs returns the files with the commands' output.
-func (a *App) Logs() []string {
-	all, _ := filepath.Glob(filepath.Join(a.o.Dir, "*.out")) // the pattern is valid
-	return all
 }
 
 func (a *App) log(name string) string { return filepath.Join(a.o.Dir, name+".out") }
@@ -85,25 +77,17 @@ func (a *App) Check(ctx context.Context, n Node) error {
 	return a.runLimited(ctx, n, a.o.Check, n.Name+".check")
 }
 
-// Start starts the clients, and waits until they have written. No fault is in force yet, so none may fail.
-func (a *App) Start(ctx context.Context, limit time.Duration) error {
-	var keepers []func(context.Context)
+// Clients returns those of the seats. When their context ends, so does all that they have started.
+func (a *App) Clients() (all []func(context.Context)) {
 	for _, s := range a.seats {
-		keepers = append(keepers, s.keep)
+		all = append(all, s.keep)
 	}
-	a.stop = session.Start(context.WithoutCancel(ctx), keepers)
-	if err := a.awaitWrites(ctx, limit, true); err != nil {
-		return fmt.Errorf("%w, because before any fault %w", ErrCommand, err)
-	}
-	return nil
+	return all
 }
 
-// AwaitWrites waits until every client's node takes writes, and the application has then changed a row.
-func (a *App) AwaitWrites(ctx context.Context, limit time.Duration) error {
-	return a.awaitWrites(ctx, limit, false)
-}
-
-func (a *App) awaitWrites(ctx context.Context, limit time.Duration, flawless bool) error {
+// AwaitWrites waits until every client's node takes writes, and the application has then changed a row. With flawless,
+// no client may fail.
+func (a *App) AwaitWrites(ctx context.Context, limit time.Duration, flawless bool) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	since := time.Now()
@@ -134,22 +118,11 @@ func (a *App) awaitWrites(ctx context.Context, limit time.Duration, flawless boo
 	}
 }
 
-// Stop ends the clients and all that they have started. It may be called again.
-func (a *App) Stop() { a.stop() }
-
-// Pauses returns the longest time without a write in milliseconds, by node or for "primary". Call it after Stop.
-func (a *App) Pauses() map[string]int64 {
-	out := map[string]int64{}
+// Count adds the pauses and the failures of the clients, which must have stopped, to a verdict.
+func (a *App) Count(v *trial.Verdict) {
+	v.PausesMS = map[string]int64{}
 	for _, s := range a.seats {
-		out[s.name] = s.state().pause.Milliseconds()
+		v.PausesMS[s.name] = s.state().pause.Milliseconds()
+		v.ClientFailures += s.state().failures
 	}
-	return out
-}
-
-// Failures returns how often a client has ended with an error.
-func (a *App) Failures() (n int) {
-	for _, s := range a.seats {
-		n += s.state().failures
-	}
-	return n
 }

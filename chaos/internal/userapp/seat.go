@@ -2,6 +2,7 @@ package userapp
 
 import (
 	"context"
+	"math"
 	"sync"
 	"time"
 
@@ -87,11 +88,11 @@ func (s *seat) stay(ctx context.Context, at int) (next int) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	client.Go(func() { s.runClients(ctx, s.nodes[at]) })
-	p := probe{Kept: session.Kept{On: s.nodes[at]}, changes: -1}
-	defer p.Close()
+	kept, changes := session.Kept{On: s.nodes[at]}, int64(math.MaxInt64) // the first probe shows no rise
+	defer kept.Close()
 	for ; ctx.Err() == nil; beat.Sleep(ctx, probeEvery) {
 		if s.app.o.Serves(ctx, s.nodes[at].Name) {
-			s.probe(ctx, &p)
+			changes = s.probe(ctx, &kept, changes)
 			continue
 		}
 		for other, n := range s.nodes {
@@ -123,30 +124,22 @@ func (s *seat) runClients(ctx context.Context, n Node) {
 	}
 }
 
-func (s *seat) probe(ctx context.Context, p *probe) {
+// probe gets the last result of probeSQL, and returns the new one; the same if it fails.
+func (s *seat) probe(ctx context.Context, kept *session.Kept, before int64) (changes int64) {
 	ctx, cancel := context.WithTimeout(ctx, probeLimit)
 	defer cancel()
-	before := p.changes
-	if p.Do(ctx, p.write) != nil {
-		return
+	err := kept.Do(ctx, func(ctx context.Context, conn *pgx.Conn) error { return conn.QueryRow(ctx, probeSQL).Scan(&changes) })
+	if err != nil {
+		return before
 	}
 	s.note(func(st *seatState) {
 		st.endPause()
 		st.probed = time.Now()
-		if before >= 0 && p.changes > before {
+		if changes > before {
 			st.changed = st.probed
 		}
 	})
-}
-
-// probe is a session on a node, with the last result of probeSQL; -1 before the first.
-type probe struct {
-	session.Kept
-	changes int64
-}
-
-func (p *probe) write(ctx context.Context, conn *pgx.Conn) error {
-	return conn.QueryRow(ctx, probeSQL).Scan(&p.changes)
+	return changes
 }
 
 // Connect implements session.Connector.

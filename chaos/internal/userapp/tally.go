@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"healer/chaos/report"
+	"healer/chaos/internal/trial"
 	"healer/chaos/workload"
 	"healer/internal/data/compare/conflict"
 	"healer/internal/data/repair/gate"
@@ -13,7 +13,7 @@ import (
 
 // Tally counts by table what Healer has saved of the application's rows. Several nodes may have saved the same.
 type Tally struct {
-	tables map[string]*report.Table
+	tables map[string]*trial.Table
 	seen   map[string]bool
 }
 
@@ -23,12 +23,12 @@ func (t *Tally) Add(s gate.Saved) {
 		return
 	}
 	if t.tables == nil {
-		t.tables, t.seen = map[string]*report.Table{}, map[string]bool{}
+		t.tables, t.seen = map[string]*trial.Table{}, map[string]bool{}
 	}
 	name := s.Table.String()
 	table := t.tables[name]
 	if table == nil {
-		table = &report.Table{Name: name}
+		table = &trial.Table{Name: name}
 	}
 	var count *int
 	id, step := fmt.Sprintf("%q", s.Key), 1
@@ -54,11 +54,11 @@ func (t *Tally) Add(s gate.Saved) {
 }
 
 // Tables returns those with a count, by name.
-func (t *Tally) Tables() (all []report.Table) {
+func (t *Tally) Tables() (all []trial.Table) {
 	for _, name := range slices.Sorted(maps.Keys(t.tables)) {
 		table := *t.tables[name]
 		table.Duplicates = max(table.Duplicates, 0)
-		if table != (report.Table{Name: name}) {
+		if table != (trial.Table{Name: name}) {
 			all = append(all, table)
 		}
 	}

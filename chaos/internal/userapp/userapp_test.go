@@ -12,8 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"healer/chaos/report"
-	"healer/chaos/scenario"
+	"healer/chaos/internal/trial"
 	"healer/chaos/workload"
 	"healer/internal/data/repair/gate"
 	"healer/internal/lab/localcluster"
@@ -24,7 +23,7 @@ import (
 func setUp(t *testing.T, command string, limit time.Duration) error {
 	t.Helper()
 	n := Node{Name: "n1", URL: &url.URL{Scheme: "postgres", User: url.UserPassword("app", "pw"), Host: "127.0.0.1:1", Path: "/db"}}
-	a := New(Options{Application: scenario.Application{Setup: command}, Nodes: []Node{n}, Dir: t.TempDir(), Limit: limit})
+	a := New(Options{Commands: trial.Commands{Setup: command}, Nodes: []Node{n}, Dir: t.TempDir(), Limit: limit})
 	return a.SetUp(t.Context())
 }
 
@@ -97,7 +96,7 @@ func TestTallyCountsWhatSeveralNodesHaveSavedOnce(t *testing.T) {
 	tally.Add(gate.Saved{Table: children, Key: keyset.Key{"2"}, Reason: "merged", Fate: gate.Added})
 	add("public", "late", "1", "not_received", 1)
 	add(workload.Namespace, "probe", "1", "left_out", 1)
-	want := []report.Table{{Name: "public.a", LeftOut: 2}, {Name: "public.jobs", Conflicts: 2, Duplicates: 1}}
+	want := []trial.Table{{Name: "public.a", LeftOut: 2}, {Name: "public.jobs", Conflicts: 2, Duplicates: 1}}
 	if got := tally.Tables(); !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -24,6 +25,13 @@ const (
 	firstShared = 1_000_000
 )
 
+// These add an amount to the wallet with an id.
+const (
+	updateSQL = `update wallets.wallet set balance = balance + %d, written = now() where id = %d`
+	upsertSQL = `insert into wallets.wallet as w (balance, id, written) values (%d, %d, now())
+		on conflict (id) do update set balance = w.balance + excluded.balance, written = excluded.written`
+)
+
 // client writes on one node whenever that lets it. It asks no agent.
 type client struct {
 	app  *App
@@ -39,20 +47,28 @@ func (c *client) run(ctx context.Context) {
 // turn makes one transaction. It may use any wallet that its node has, also one that others still lack.
 func (c *client) turn(ctx context.Context, conn *pgx.Conn) error {
 	const look = `select array(select id from wallets.wallet order by id),
-		array(select id from wallets.ledger where node = any($1)),
+		array(select id::text from wallets.ledger where node = any($1)),
 		(select sum(id * balance) from wallets.wallet) = (select coalesce(sum(weight), 0) from wallets.ledger)`
-	var wallets, arrived []int
+	var wallets []int
+	var arrived []string
 	var whole bool
-	if err := conn.QueryRow(ctx, look, c.app.opts.Lost).Scan(&wallets, &arrived, &whole); err != nil {
+	if err := conn.QueryRow(ctx, look, c.app.lost).Scan(&wallets, &arrived, &whole); err != nil {
 		return err
 	}
-	if !whole {
-		c.app.tear(c.node.Name)
+	c.app.witness(c.node.Name, whole, arrived)
+	t, id := c.app.begin(c.node.Name)
+	amounts, weight := c.draw(id, wallets), 0
+	var statements []string
+	for _, wallet := range slices.Sorted(maps.Keys(amounts)) { // in order, so that clients and apply workers do not deadlock
+		sql := updateSQL
+		if wallet == id || wallet >= firstShared {
+			sql = upsertSQL
+		}
+		statements = append(statements, fmt.Sprintf(sql, amounts[wallet], wallet))
+		t.Adds[strconv.Itoa(wallet)] = int64(amounts[wallet])
+		weight += wallet * amounts[wallet]
 	}
-	c.app.witness(c.node.Name, arrived)
-	t := c.app.newTransaction(c.node.Name)
-	t.Amounts = c.draw(t.ID, wallets)
-	return c.app.transact(ctx, conn, t, t.statements())
+	return c.app.transact(ctx, conn, t, weight, statements)
 }
 
 // draw opens a new wallet, pays into the shared one, deposits or transfers.
@@ -63,22 +79,9 @@ func (c *client) draw(newWallet int, wallets []int) map[int]int {
 	case percent < 3 || len(wallets) < 2:
 		return map[int]int{newWallet: amount}
 	case percent < 20:
-		return map[int]int{firstShared + int(time.Since(c.app.opts.Start)/period): amount}
+		return map[int]int{firstShared + int(c.app.run.Since()/period): amount}
 	case percent < 50:
 		return map[int]int{wallets[order[0]]: amount}
 	}
 	return map[int]int{wallets[order[0]]: -amount, wallets[order[1]]: amount}
-}
-
-// statements lock the wallets in order, so that clients and apply workers do not deadlock.
-func (t Transaction) statements() (all []string) {
-	for _, id := range slices.Sorted(maps.Keys(t.Amounts)) {
-		format := `update wallets.wallet set balance = balance + %d, written = now() where id = %d`
-		if id == t.ID || id >= firstShared {
-			format = `insert into wallets.wallet as w (balance, id, written) values (%d, %d, now())
-				on conflict (id) do update set balance = w.balance + excluded.balance, written = excluded.written`
-		}
-		all = append(all, fmt.Sprintf(format, t.Amounts[id], id))
-	}
-	return all
 }

@@ -1,16 +1,29 @@
 package wallets
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
+	"strconv"
 
 	"healer/chaos/check"
 	"healer/chaos/history"
-	"healer/chaos/internal/session"
+	"healer/chaos/internal/ledger"
 )
+
+// History is what the clients were told, and what became of it.
+type History struct {
+	Transactions []ledger.Transaction `json:"transactions"`
+	// Arrived has the transactions of lost nodes that a client has seen on a survivor.
+	Arrived map[string]bool `json:"arrived"`
+	// Torn counts, by node, the snapshots in which the wallets had other amounts than the ledger.
+	Torn map[string]int `json:"torn"`
+	// Ends has what each survivor has. Its accounts are the wallets.
+	Ends map[string]ledger.Tables `json:"ends"`
+}
+
+// migrations is the table that says of each release which has left a trace whether it is complete.
+const migrations = "release"
 
 // Verdict is what Judge has found.
 type Verdict struct {
@@ -25,35 +38,39 @@ type Verdict struct {
 // may be wrong, as long as another node has it right.
 func Judge(h History, inDoubt []string) Verdict {
 	var v Verdict
+	var happened []ledger.Transaction
 	wrote := map[string]bool{}
 	for _, t := range h.Transactions {
-		if t.Outcome != history.Committed {
-			continue
+		if t.Committed() {
+			wrote[t.Node] = true
+			v.Acknowledged++
 		}
-		wrote[t.Node] = true
-		v.Acknowledged++
-		if !h.counts(t) {
+		if h.counts(t) {
+			happened = append(happened, t)
+		} else if t.Committed() {
 			v.Unsent++
 		}
 	}
-	want := h.oneServer()
+	want := ledger.Tables{}
+	for i := range stocked {
+		want.Put(ledger.Accounts, strconv.Itoa(i+1), "0")
+	}
+	want.Replay(happened)
 	for _, node := range slices.Sorted(maps.Keys(h.Ends)) {
 		if !wrote[node] {
-			v.violate("under_load", node, []string{"no write was acknowledged"})
+			v.violate("under_load", []string{node + ": no write was acknowledged"})
 		}
-		got := h.Ends[node]
-		v.violate("ledger", node, differences("transaction", got.Ledger, want.Ledger))
-		v.violate("release", node, differences("the release with", got.Releases, want.Releases))
-		var wrong []string
-		for _, id := range session.Differing(got.Balances, want.Balances) {
-			detail := offBy(id, got.Balances, want.Balances)
-			if slices.Contains(inDoubt, node) && h.rightSomewhere(id, want) {
-				v.Wrong = append(v.Wrong, node+": "+detail+" (undecided)")
-				continue
+		for _, c := range [][2]string{{"ledger", ledger.Entries}, {"release", migrations}, {"balance", ledger.Accounts}} {
+			var wrong []string
+			for _, d := range h.Ends[node].Differences(want, c[1]) {
+				if d.Table == ledger.Accounts && slices.Contains(inDoubt, node) && h.rightSomewhere(d, want) {
+					v.Wrong = append(v.Wrong, node+": "+d.Value+" (undecided)")
+					continue
+				}
+				wrong = append(wrong, node+": "+d.Value)
 			}
-			wrong = append(wrong, detail)
+			v.violate(c[0], wrong)
 		}
-		v.violate("balance", node, wrong)
 	}
 	return v
 }
@@ -70,78 +87,25 @@ func JudgeReads(h History, excused []string) (all []check.Violation) {
 	return all
 }
 
-func (v *Verdict) violate(checker, node string, details []string) {
-	if len(details) == 0 {
-		return
-	}
-	for _, d := range details {
-		v.Wrong = append(v.Wrong, node+": "+d)
-	}
-	text := node + ": " + strings.Join(session.Abridge(details), "; ")
-	v.Violations = append(v.Violations, check.Violation{Checker: checker, Detail: text})
+func (v *Verdict) violate(checker string, details []string) {
+	v.Wrong = append(v.Wrong, details...)
+	v.Violations = append(v.Violations, ledger.Violations(checker, details)...)
 }
 
 // counts reports whether all survivors must have a transaction; otherwise none may have any of it. The ledgers are
 // asked only if its client got no answer, or its node is lost.
-func (h History) counts(t Transaction) bool {
+func (h History) counts(t ledger.Transaction) bool {
 	if t.Outcome == history.Failed {
 		return false
 	}
-	if _, survives := h.Ends[t.Node]; survives && t.Outcome == history.Committed {
+	if _, survives := h.Ends[t.Node]; survives && t.Committed() {
 		return true
 	}
-	have, _ := session.Holders(h.Ends, func(s State) bool { return s.Ledger[t.ID] })
-	return len(have) > 0 || h.Arrived[t.ID]
+	have, _ := ledger.Holders(h.Ends, func(end ledger.Tables) bool { return end.Has(t.Token) })
+	return len(have) > 0 || h.Arrived[t.Token]
 }
 
-func (h History) oneServer() State {
-	s := State{Balances: map[int]int{}, Ledger: map[int]bool{}, Releases: map[string]bool{}}
-	for i := range stocked {
-		s.Balances[i+1] = 0
-	}
-	for _, t := range h.Transactions {
-		if !h.counts(t) {
-			continue
-		}
-		s.Ledger[t.ID] = true
-		for id, amount := range t.Amounts {
-			s.Balances[id] += amount
-		}
-		if t.Release != "" {
-			s.Releases[t.Release] = true
-		}
-	}
-	return s
-}
-
-func (h History) rightSomewhere(wallet int, want State) bool {
-	right, _ := session.Holders(h.Ends, func(s State) bool {
-		return !slices.Contains(session.Differing(s.Balances, want.Balances), wallet)
-	})
+func (h History) rightSomewhere(r ledger.Row, want ledger.Tables) bool {
+	right, _ := ledger.Holders(h.Ends, func(end ledger.Tables) bool { return end.Show(r.Table, r.Key) == want.Show(r.Table, r.Key) })
 	return len(right) > 0
-}
-
-// differences describes how two sets differ.
-func differences[K cmp.Ordered](noun string, got, want map[K]bool) (all []string) {
-	for _, key := range session.Differing(got, want) {
-		how := "is incomplete"
-		if _, has := got[key]; !has {
-			how = "is missing"
-		} else if !want[key] {
-			how = "should not be there"
-		}
-		all = append(all, fmt.Sprintf("%s %v %s", noun, key, how))
-	}
-	return all
-}
-
-// offBy describes a wrong wallet.
-func offBy(id int, got, want map[int]int) string {
-	if _, has := got[id]; !has {
-		return fmt.Sprintf("wallet %d is missing", id)
-	}
-	if _, opened := want[id]; !opened {
-		return fmt.Sprintf("wallet %d should not be there", id)
-	}
-	return fmt.Sprintf("wallet %d has %d, not %d (%+d)", id, got[id], want[id], got[id]-want[id])
 }

@@ -2,33 +2,39 @@ package wallets
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
 	"healer/chaos/history"
+	"healer/chaos/internal/ledger"
 )
 
 // rightHistory has lost n3, and with it transaction 105.
 func rightHistory() History {
-	h := History{Arrived: map[int]bool{}, Ends: map[string]State{}, Transactions: []Transaction{
-		{ID: 101, Node: "n1", Outcome: history.Committed, Amounts: map[int]int{1: 10}},
-		{ID: 102, Node: "n2", Outcome: history.Committed, Amounts: map[int]int{1: -3, 2: 3}},
-		{ID: 103, Node: "n3", Outcome: history.Committed, Release: "fees"},
-		{ID: 104, Node: "n1", Outcome: history.Unknown, Amounts: map[int]int{104: 50}},
-		{ID: 105, Node: "n3", Outcome: history.Committed, Amounts: map[int]int{3: -8, 4: 8}},
-		{ID: 106, Node: "n2", Outcome: history.Unknown, Amounts: map[int]int{5: 1}},
-		{ID: 107, Node: "n2", Outcome: history.Failed, Amounts: map[int]int{6: 1}},
-	}}
+	h := History{Arrived: map[string]bool{}, Ends: map[string]ledger.Tables{}}
+	add := func(token, node string, outcome history.Outcome, adds map[string]int64) {
+		t := ledger.Transaction{Token: token, Attempt: ledger.Attempt{Node: node, Outcome: outcome}, Adds: adds}
+		t.Put(ledger.Entries, token, node)
+		h.Transactions = append(h.Transactions, t)
+	}
+	add("101", "n1", history.Committed, map[string]int64{"1": 10})
+	add("102", "n2", history.Committed, map[string]int64{"1": -3, "2": 3})
+	add("103", "n3", history.Committed, nil)
+	add("104", "n1", history.Unknown, map[string]int64{"104": 50})
+	add("105", "n3", history.Committed, map[string]int64{"3": -8, "4": 8})
+	add("106", "n2", history.Unknown, map[string]int64{"5": 1})
+	add("107", "n2", history.Failed, map[string]int64{"6": 1})
+	h.Transactions[2].Put(migrations, "fees", "true")
 	for _, node := range []string{"n1", "n2"} {
-		s := State{
-			Balances: map[int]int{1: 7, 2: 3, 104: 50},
-			Ledger:   map[int]bool{101: true, 102: true, 103: true, 104: true},
-			Releases: map[string]bool{"fees": true},
+		h.Ends[node] = ledger.Tables{
+			ledger.Accounts: {"1": "7", "2": "3", "104": "50"},
+			ledger.Entries:  {"101": "n1", "102": "n2", "103": "n3", "104": "n1"},
+			migrations:      {"fees": "true"},
 		}
 		for id := 3; id <= stocked; id++ {
-			s.Balances[id] = 0
+			h.Ends[node].Put(ledger.Accounts, strconv.Itoa(id), "0")
 		}
-		h.Ends[node] = s
 	}
 	return h
 }
@@ -44,27 +50,30 @@ func TestJudgeAcceptsRightHistory(t *testing.T) {
 }
 
 func TestJudgeFindsDamage(t *testing.T) {
-	missed := func(s State) { s.Balances[1] -= 10 }
-	unlisted := func(s State) { delete(s.Ledger, 101) }
+	put := func(table, key, value string) func(ledger.Tables) {
+		return func(s ledger.Tables) { s.Put(table, key, value) }
+	}
+	drop := func(table, key string) func(ledger.Tables) { return func(s ledger.Tables) { delete(s[table], key) } }
+	missed, unlisted := put(ledger.Accounts, "1", "-3"), drop(ledger.Entries, "101")
 	for name, c := range map[string]struct {
 		on, inDoubt string
-		damage      func(State)
+		damage      func(ledger.Tables)
 		want        string
 	}{
 		"equal but wrong":      {"n1 n2", "", missed, "balance n1, balance n2"},
-		"applied twice":        {"n2", "", func(s State) { s.Balances[1] += 10 }, "balance n2"},
+		"applied twice":        {"n2", "", put(ledger.Accounts, "1", "17"), "balance n2"},
 		"undecided":            {"n2", "n2", missed, ""},
 		"right value replaced": {"n1", "n2", missed, "balance n1"},
 		"right nowhere":        {"n1 n2", "n1 n2", missed, "balance n1, balance n2"},
 		"undecided ledger":     {"n2", "n2", unlisted, "ledger n2"},
 		"acknowledged":         {"n1 n2", "", unlisted, "ledger n1, ledger n2"},
-		"empty wallet gone":    {"n1", "", func(s State) { delete(s.Balances, 9) }, "balance n1"},
-		"never opened":         {"n1", "", func(s State) { s.Balances[999] = 0 }, "balance n1"},
-		"unsent in part":       {"n1 n2", "", func(s State) { s.Balances[4] = 8 }, "balance n1, balance n2"},
-		"unknown on one node":  {"n1", "", func(s State) { delete(s.Ledger, 104) }, "ledger n1"},
-		"failed":               {"n1 n2", "", func(s State) { s.Ledger[107] = true }, "ledger n1, ledger n2"},
-		"half a release":       {"n2", "", func(s State) { s.Releases["fees"] = false }, "release n2"},
-		"no release":           {"n2", "", func(s State) { clear(s.Releases) }, "release n2"},
+		"empty wallet gone":    {"n1", "", drop(ledger.Accounts, "9"), "balance n1"},
+		"never opened":         {"n1", "", put(ledger.Accounts, "999", "0"), "balance n1"},
+		"unsent in part":       {"n1 n2", "", put(ledger.Accounts, "4", "8"), "balance n1, balance n2"},
+		"unknown on one node":  {"n1", "", drop(ledger.Entries, "104"), "ledger n1"},
+		"failed":               {"n1 n2", "", put(ledger.Entries, "107", "n2"), "ledger n1, ledger n2"},
+		"half a release":       {"n2", "", put(migrations, "fees", "false"), "release n2"},
+		"no release":           {"n2", "", drop(migrations, "fees"), "release n2"},
 	} {
 		h := rightHistory()
 		for node := range strings.FieldsSeq(c.on) {
@@ -83,8 +92,8 @@ func TestJudgeFindsDamage(t *testing.T) {
 
 func TestJudgeDemandsWhatHadLeftLostNode(t *testing.T) {
 	h := rightHistory()
-	h.Arrived[105] = true
-	if v := Judge(h, nil); !slices.Contains(v.Wrong, "n2: wallet 4 has 0, not 8 (-8)") {
+	h.Arrived["105"] = true
+	if v := Judge(h, nil); !slices.Contains(v.Wrong, `n2: account 4 is "0", and the transactions make it "8"`) {
 		t.Errorf("%+v", v)
 	}
 }

@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -52,14 +51,7 @@ func StartAgents(ctx context.Context, c *localcluster.Cluster) error {
 
 // AwaitRecording waits until the agents have switched the triggers on.
 func AwaitRecording(ctx context.Context, mesh *localpg.Mesh) error {
-	return localcluster.AwaitWithin(ctx, settleLimit, func(ctx context.Context) error {
-		for _, s := range mesh.Nodes() {
-			if active, err := localpg.Value[bool](ctx, s, "select healer_ddl.active()"); !active {
-				return errors.Join(fmt.Errorf("%s records no schema changes", s.Name()), err)
-			}
-		}
-		return nil
-	})
+	return localcluster.AwaitWithin(ctx, settleLimit, func(ctx context.Context) error { return localcluster.Recording(ctx, mesh) })
 }
 
 // AgentMemory returns the most resident memory that any of the agents has had, in MiB.

@@ -42,6 +42,12 @@ func TestExample(t *testing.T) {
 			if c.code != 1 && !says.Match(page) {
 				t.Errorf("the report lacks %s: %v", says, err)
 			}
+			if c.code == 2 {
+				repairs, err := filepath.Glob(filepath.Join(keep, "trial-1", "saved", "n?", "repairs", "*"))
+				if len(repairs) == 0 {
+					t.Errorf("the rows that lost their conflicts were not kept: %v", err)
+				}
+			}
 		})
 	}
 }

@@ -69,16 +69,12 @@ func checkPresets(flags *pflag.FlagSet) error {
 
 // drawing returns the range of scenarios that the flags allow.
 func (f soakFlags) drawing() (d scenario.Drawing, err error) {
-	d = scenario.Drawing{
-		Plot: f.plot, Verify: f.verify, Failovers: f.failovers, Stalls: f.stalls, Roaming: f.roaming,
-		HandsOff: f.handsOff || f.deploys, Deploys: f.deploys, Application: f.application,
-		Primary: f.primary, Overlaps: f.overlaps, Absences: f.absences, Lasting: f.lasting, Every: f.every,
-	}
-	if f.writers != bothWriters {
-		d.Writers = f.writers
-	}
-	if config.Commit(f.commit) != config.CommitLocal {
-		d.Commit = f.commit
+	d = f.Drawing
+	d.HandsOff = f.HandsOff || f.Deploys
+	for setting, standard := range map[*string]string{&d.Writers: bothWriters, &d.Commit: string(config.CommitLocal), &d.Engine: fault.Native} {
+		if *setting == standard { // which adds nothing to the scenarios
+			*setting = ""
+		}
 	}
 	var errs []error
 	low, high, ranged := strings.Cut(f.nodes, "..")
@@ -100,37 +96,34 @@ func (f soakFlags) drawing() (d scenario.Drawing, err error) {
 		d.Majors = append(d.Majors, major)
 	}
 	switch {
-	case !slices.Contains(fault.Engines(), f.engine):
-		errs = append(errs, fmt.Errorf("--engine %q: use one of %s", f.engine, strings.Join(fault.Engines(), ", ")))
-	case f.engine == fault.Native: // the default, which adds nothing to the scenarios
-	case f.majors != "newest":
-		errs = append(errs, fmt.Errorf("--pg %q cannot be used with --engine %s, which uses the PostgreSQL binaries in the directory $%s", f.majors, f.engine, localpg.EnvSpockBinDir))
-	default:
-		d.Engine = f.engine
+	case !slices.Contains(fault.Engines(), f.Engine):
+		errs = append(errs, fmt.Errorf("--engine %q: use one of %s", f.Engine, strings.Join(fault.Engines(), ", ")))
+	case f.Engine != fault.Native && f.majors != "newest":
+		errs = append(errs, fmt.Errorf("--pg %q cannot be used with --engine %s, which uses the PostgreSQL binaries in the directory $%s", f.majors, f.Engine, localpg.EnvSpockBinDir))
 	}
 	if f.runs < 1 {
 		errs = append(errs, fmt.Errorf("--runs %d: give at least 1", f.runs))
 	}
-	if f.plot != "" && !slices.Contains(scenario.Plots(), f.plot) {
-		errs = append(errs, fmt.Errorf("--plot %q: use one of %s", f.plot, strings.Join(scenario.Plots(), ", ")))
+	if f.Plot != "" && !slices.Contains(scenario.Plots(), f.Plot) {
+		errs = append(errs, fmt.Errorf("--plot %q: use one of %s", f.Plot, strings.Join(scenario.Plots(), ", ")))
 	}
 	return d, errors.Join(slices.Concat(errs, f.checkValues())...)
 }
 
 func (f soakFlags) checkValues() (errs []error) {
-	if !slices.Contains([]string{"all", "primary", bothWriters}, f.writers) {
-		errs = append(errs, fmt.Errorf(`--writers %q: use "all", "primary", or "both" to alternate between the two`, f.writers))
+	if !slices.Contains([]string{"all", "primary", bothWriters}, f.Writers) {
+		errs = append(errs, fmt.Errorf(`--writers %q: use "all", "primary", or "both" to alternate between the two`, f.Writers))
 	}
-	quorum := config.Commit(f.commit) == config.CommitQuorum
-	if !quorum && config.Commit(f.commit) != config.CommitLocal {
-		errs = append(errs, fmt.Errorf("--commit %q: the value must be local or quorum", f.commit))
+	quorum := config.Commit(f.Commit) == config.CommitQuorum
+	if !quorum && config.Commit(f.Commit) != config.CommitLocal {
+		errs = append(errs, fmt.Errorf("--commit %q: the value must be local or quorum", f.Commit))
 	}
-	if f.overlaps && (!quorum || f.writers == "all" || f.absences || f.lasting != 0) {
+	if f.Overlaps && (!quorum || f.Writers == "all" || f.Absences || f.Lasting != 0) {
 		errs = append(errs, errors.New("--overlaps requires --commit quorum, and cannot be used with --writers all, --absences or --lasting"))
 	}
-	if f.lasting != 0 && (f.every < 30*time.Second || f.lasting < f.every || f.lasting > 12*time.Hour) {
+	if f.Lasting != 0 && (f.Every < 30*time.Second || f.Lasting < f.Every || f.Lasting > 12*time.Hour) {
 		errs = append(errs, fmt.Errorf("--lasting %s, --every %s: --lasting must be at most 12h, "+
-			"and --every must be at least 30s and no longer than --lasting", f.lasting, f.every))
+			"and --every must be at least 30s and no longer than --lasting", f.Lasting, f.Every))
 	}
 	return errs
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -189,20 +190,14 @@ func follow(ctx context.Context, c *config.Config, w io.Writer, s *scenario.Scen
 
 // needsEvents reports whether the scenario waits for events or expects some.
 func needsEvents(s *scenario.Scenario) bool {
-	for _, e := range s.Schedule {
-		if e.After != "" {
-			return true
-		}
-	}
-	return len(s.Expect.Events)+len(s.Expect.Never)+len(s.Expect.Refused) > 0
+	waits := slices.ContainsFunc(s.Schedule, func(e scenario.Event) bool { return e.After != "" })
+	return waits || len(s.Expect.Events)+len(s.Expect.Never)+len(s.Expect.Refused) > 0
 }
 
 // healthy waits until every agent reports the cluster as healthy.
 func (f runFlags) healthy(ctx context.Context, c *config.Config) (float64, error) {
 	begin := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, f.settle)
-	defer cancel()
-	err := localcluster.Await(ctx, func(ctx context.Context) error {
+	err := localcluster.AwaitWithin(ctx, f.settle, func(ctx context.Context) error {
 		ask, cancel := context.WithTimeout(ctx, 2*time.Second)
 		seen := reach.Agents(ask, c)
 		cancel()

@@ -16,7 +16,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"healer/chaos/check"
 	"healer/chaos/fault"
 	"healer/chaos/history"
 	"healer/chaos/report"
@@ -30,23 +29,15 @@ import (
 
 // soakFlags are the flags of soak and replay.
 type soakFlags struct {
-	runs              int
-	seed              uint64
-	nodes, majors     string
-	engine            string
-	plot, output      string
-	keep, agent       string
-	trials            int
-	budget, settle    time.Duration
-	verify, dry       bool
-	failovers         bool
-	stalls            bool
-	handsOff, deploys bool
-	primary, absences bool
-	overlaps, roaming bool
-	lasting, every    time.Duration
-	writers, commit   string
-	application       scenario.Application
+	// Drawing has the flags that are a field of it. Method drawing checks them, and adds the others.
+	scenario.Drawing
+	runs, trials   int
+	seed           uint64
+	nodes, majors  string
+	output         string
+	keep, agent    string
+	budget, settle time.Duration
+	dry            bool
 }
 
 // bothWriters is the value of --writers with which the runs take turns.
@@ -62,7 +53,7 @@ func (f *soakFlags) shared(cmd *cobra.Command) {
 }
 
 func soakCommand() *cobra.Command {
-	f := soakFlags{runs: 10, seed: 1, nodes: "3..5", majors: "newest", engine: fault.Native, writers: bothWriters, commit: string(config.CommitLocal), keep: "healer-chaos", trials: 12}
+	f := soakFlags{runs: 10, seed: 1, nodes: "3..5", majors: "newest", keep: "healer-chaos", trials: 12}
 	cmd := &cobra.Command{
 		Use:   "soak",
 		Short: "Inject random faults into a local test cluster, run after run",
@@ -96,37 +87,37 @@ Exit codes: 0 no violation; 1 a run could not be carried out or checked; 2 a vio
 	fl.Uint64Var(&f.seed, "seed", f.seed, "the first run's seed; the others count on")
 	fl.StringVar(&f.nodes, "nodes", f.nodes, "how many nodes: a number or a `RANGE` such as 3..5")
 	fl.StringVar(&f.majors, "pg", f.majors, "PostgreSQL's major versions: newest, or some of `16,17,18,mixed`, of which each run draws one; mixed: each node its own")
-	fl.StringVar(&f.engine, "engine", f.engine, "what replicates the nodes: `native|spock`; spock: on the servers whose directory of programs "+localpg.EnvSpockBinDir+" names")
-	fl.StringVar(&f.plot, "plot", f.plot, "draw only this `PLOT`: "+strings.Join(scenario.Plots(), "|"))
-	fl.BoolVar(&f.verify, "verify", f.verify, "agents compare rows all the time, and find those that are changed silently")
-	fl.BoolVar(&f.stalls, "stalls", f.stalls, "in each run a link between live nodes stops: by a duplicate key, lost slot, cut route, hung walsender, lock or refused login")
-	fl.BoolVar(&f.failovers, "failovers", f.failovers, "in each run a lagging standby is promoted or a backup restored, under clients with serial and foreign keys")
-	fl.BoolVar(&f.handsOff, "hands-off", f.handsOff, "agents have that profile, and an application updates, upserts and creates the same rows on all nodes; "+
+	fl.StringVar(&f.Engine, "engine", fault.Native, "what replicates the nodes: `native|spock`; spock: on the servers whose directory of programs "+localpg.EnvSpockBinDir+" names")
+	fl.StringVar(&f.Plot, "plot", f.Plot, "draw only this `PLOT`: "+strings.Join(scenario.Plots(), "|"))
+	fl.BoolVar(&f.Verify, "verify", f.Verify, "agents compare rows all the time, and find those that are changed silently")
+	fl.BoolVar(&f.Stalls, "stalls", f.Stalls, "in each run a link between live nodes stops: by a duplicate key, lost slot, cut route, hung walsender, lock or refused login")
+	fl.BoolVar(&f.Failovers, "failovers", f.Failovers, "in each run a lagging standby is promoted or a backup restored, under clients with serial and foreign keys")
+	fl.BoolVar(&f.HandsOff, "hands-off", f.HandsOff, "agents have that profile, and an application updates, upserts and creates the same rows on all nodes; "+
 		"on Spock, delta-apply balances")
-	fl.BoolVar(&f.deploys, "deploys", f.deploys, "as --hands-off, and the application's releases migrate one node around the faults, with ddl_triggers; "+
+	fl.BoolVar(&f.Deploys, "deploys", f.Deploys, "as --hands-off, and the application's releases migrate one node around the faults, with ddl_triggers; "+
 		"with --roaming, they migrate its tables")
-	fl.BoolVar(&f.primary, "primary", f.primary, "clients write only through HAProxy's port of the primary, and must see one server while the role moves")
-	fl.BoolVar(&f.roaming, "roaming", f.roaming,
+	fl.BoolVar(&f.Primary, "primary", f.Primary, "clients write only through HAProxy's port of the primary, and must see one server while the role moves")
+	fl.BoolVar(&f.Roaming, "roaming", f.Roaming,
 		"clients hand rows from node to node, tenants leave failed nodes, and all nodes must end as one server would")
-	fl.StringVar(&f.writers, "writers", f.writers, "with --primary or --client, that key of the agents' file: `all|primary|both`; both: the runs take turns; "+
+	fl.StringVar(&f.Writers, "writers", bothWriters, "with --primary or --client, that key of the agents' file: `all|primary|both`; both: the runs take turns; "+
 		"with --client the default is all")
-	fl.StringVar(&f.commit, "commit", f.commit, "with --primary, --roaming or --client, that key of the agents' file: `local|quorum`; quorum: no acknowledged commit may be lost")
-	fl.BoolVar(&f.absences, "absences", f.absences, "with --primary, a host stays away until its slots are given up, or comes back empty")
-	fl.BoolVar(&f.overlaps, "overlaps", f.overlaps, "with --primary and --commit quorum, faults overlap, some clients list all hosts, and no person may be needed")
-	fl.DurationVar(&f.lasting, "lasting", f.lasting, "with --primary, each run lasts this `TIME` on one cluster, has faults of all kinds, and reports what the agents use")
-	fl.DurationVar(&f.every, "every", 3*time.Minute, "with --lasting, the `TIME` from one fault to the next")
-	fl.StringVar(&f.application.Client, "client", "", "try your own application: this shell `COMMAND` writes, beside each node or on the primary")
-	fl.StringVar(&f.application.Setup, "setup", "", "with --client, the `COMMAND` that creates its tables, once in each run")
-	fl.StringVar(&f.application.Check, "check", "", "with --client, a `COMMAND` that must exit 0 on each node at the end")
+	fl.StringVar(&f.Commit, "commit", string(config.CommitLocal), "with --primary, --roaming or --client, that key of the agents' file: `local|quorum`; quorum: no acknowledged commit may be lost")
+	fl.BoolVar(&f.Absences, "absences", f.Absences, "with --primary, a host stays away until its slots are given up, or comes back empty")
+	fl.BoolVar(&f.Overlaps, "overlaps", f.Overlaps, "with --primary and --commit quorum, faults overlap, some clients list all hosts, and no person may be needed")
+	fl.DurationVar(&f.Lasting, "lasting", f.Lasting, "with --primary, each run lasts this `TIME` on one cluster, has faults of all kinds, and reports what the agents use")
+	fl.DurationVar(&f.Every, "every", 3*time.Minute, "with --lasting, the `TIME` from one fault to the next")
+	fl.StringVar(&f.Application.Client, "client", "", "try your own application: this shell `COMMAND` writes, beside each node or on the primary")
+	fl.StringVar(&f.Application.Setup, "setup", "", "with --client, the `COMMAND` that creates its tables, once in each run")
+	fl.StringVar(&f.Application.Check, "check", "", "with --client, a `COMMAND` that must exit 0 on each node at the end")
 	f.shared(cmd)
 	fl.DurationVar(&f.budget, "for", f.budget, "begin no run after this `TIME`")
 	fl.BoolVar(&f.dry, "dry-run", f.dry, "show the scenarios that would be run, and start nothing")
 	cli.OutputFlag(cmd, &f.output).Usage += "; json: one line for each run, all else to standard error"
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if f.application.Client != "" && !fl.Changed("writers") {
-			f.writers = "all"
+		if f.Application.Client != "" && !fl.Changed("writers") {
+			f.Writers = "all"
 		}
-		if f.application.Client != "" && !fl.Changed("reduce") {
+		if f.Application.Client != "" && !fl.Changed("reduce") {
 			f.trials = 0
 		}
 		d, err := f.drawing()
@@ -164,7 +155,7 @@ func (f soakFlags) options(cmd *cobra.Command) (soak.Options, error) {
 	program, err := f.program()
 	return soak.Options{
 		Runs: f.runs, Seed: f.seed, Budget: f.budget, Program: program, Keep: f.keep, Trials: f.trials,
-		Limits: limits, Out: cmd.ErrOrStderr(),
+		Limits: limits, Out: cmd.ErrOrStderr(), Told: func(l report.Result) error { return writeResult(cmd, f.output, l) },
 	}, err
 }
 
@@ -201,14 +192,14 @@ func (f soakFlags) run(cmd *cobra.Command, d scenario.Drawing) error {
 			summary = cmd.ErrOrStderr()
 		}
 		fmt.Fprintf(summary, "a person was needed in %d of %d runs\n", t.NeedPerson, t.Runs)
-		if f.overlaps || t.Rebuilt > 0 {
+		if f.Overlaps || t.Rebuilt > 0 {
 			fmt.Fprintf(summary, "agents rebuilt a node in %d of %d runs\n", t.Rebuilt, t.Runs)
 		}
 		if longest.PauseMS > 0 {
 			fmt.Fprintf(summary, "the longest time without a write was %d ms, in %s\n", longest.PauseMS, longest.Name)
 		}
 	}
-	needsNobody := f.overlaps || f.roaming && !f.deploys
+	needsNobody := f.Overlaps || f.Roaming && !f.Deploys
 	switch {
 	case ctx.Err() != nil:
 		return interrupted()
@@ -251,7 +242,7 @@ func writeResult(cmd *cobra.Command, output string, l report.Result) error {
 	if l.Application != nil {
 		fmt.Fprintf(w, "%s: %s; %d nodes, PostgreSQL %s, writers: %s, commit: %s; faults: %s\n",
 			l.Name, said, l.Nodes, l.PostgreSQL(), l.Writers, l.Commit, strings.Join(l.Faults, " "))
-		for _, line := range l.Application.Verdict() {
+		for _, line := range l.Application.Lines() {
 			fmt.Fprintf(w, "  %s: %s\n", line[0], line[1])
 		}
 		return explain(w, l)
@@ -338,27 +329,18 @@ Exit codes: as for healer chaos soak.`),
 		}
 		if f.dry {
 			fmt.Fprintf(cmd.OutOrStdout(), "%s is valid: %d faults on %d nodes\n", args[0], len(s.Schedule), s.Nodes)
-			showCommands(cmd.OutOrStdout(), s.Application)
+			s.Application.Show(cmd.OutOrStdout())
 			return nil
 		}
-		if s.Application.Client != "" && !*yes {
+		if s.Application.Given() && !*yes {
 			means := "The scenario " + s.Name + " runs these commands on this machine, with your rights."
-			if err := cli.Confirm(cmd, s.Name, means, func(w io.Writer) { showCommands(w, s.Application) }); err != nil {
+			if err := cli.Confirm(cmd, s.Name, means, s.Application.Show); err != nil {
 				return err
 			}
 		}
 		return f.replay(cmd, s, times)
 	}
 	return cmd
-}
-
-// showCommands quotes them, so that a file cannot hide anything behind control characters.
-func showCommands(w io.Writer, a scenario.Application) {
-	for _, c := range [][2]string{{"setup", a.Setup}, {"client", a.Client}, {"check", a.Check}} {
-		if c[1] != "" {
-			fmt.Fprintf(w, "  %s: %q\n", c[0], c[1])
-		}
-	}
 }
 
 func (f soakFlags) replay(cmd *cobra.Command, s *scenario.Scenario, times int) error {
@@ -368,8 +350,7 @@ func (f soakFlags) replay(cmd *cobra.Command, s *scenario.Scenario, times int) e
 	}
 	ctx, stop := untilSignal(cmd.Context())
 	defer stop()
-	o.Told = func(l report.Result) error { return writeResult(cmd, f.output, l) }
-	var broken []check.Violation
+	broken := 0
 	for range times {
 		l, err := soak.Play(ctx, o, s)
 		if ctx.Err() != nil {
@@ -381,10 +362,10 @@ func (f soakFlags) replay(cmd *cobra.Command, s *scenario.Scenario, times int) e
 		if l.Trouble != "" {
 			return fmt.Errorf("the test run of scenario %s ended with an error, so it neither passed nor failed: %s", s.Name, l.Trouble)
 		}
-		broken = append(broken, l.Violations...)
+		broken += len(l.Violations)
 	}
-	if len(broken) > 0 {
-		return violated("%s has %d violations", s.Name, len(broken))
+	if broken > 0 {
+		return violated("%s has %d violations", s.Name, broken)
 	}
 	return nil
 }

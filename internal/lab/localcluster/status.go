@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"healer/api"
+	"healer/internal/lab/localpg"
 )
 
 // statusLimit limits one request to an agent, askEvery is the pause between two checks of Await.
@@ -43,6 +44,16 @@ func (c *Cluster) Reports(ctx context.Context, wanted ...Condition) error {
 // Healthy returns nil if every agent reports a healthy cluster that is ready for the loss of any node.
 func (c *Cluster) Healthy(ctx context.Context) error {
 	return c.Reports(ctx, In(api.Healthy), c.Protected)
+}
+
+// Recording returns nil if the event triggers record the schema changes of every node.
+func Recording(ctx context.Context, mesh *localpg.Mesh) error {
+	for _, s := range mesh.Nodes() {
+		if active, err := localpg.Value[bool](ctx, s, "select healer_ddl.active()"); !active {
+			return errors.Join(fmt.Errorf("%s records no schema changes yet; see its agent's log", s.Name()), err)
+		}
+	}
+	return nil
 }
 
 // In is the condition that the cluster is in a state.

@@ -85,13 +85,19 @@ func StartMesh(ctx context.Context, opts Options) (*Mesh, error) {
 	return m, nil
 }
 
+// Names returns those that so many nodes have by default.
+func Names(nodes int) (all []string) {
+	for i := range nodes {
+		all = append(all, fmt.Sprintf("n%d", i+1))
+	}
+	return all
+}
+
 // complete checks the options and fills in the defaults.
 func (o *Options) complete() error {
 	if len(o.Names) == 0 {
 		o.Nodes = cmp.Or(o.Nodes, 3)
-		for i := range o.Nodes {
-			o.Names = append(o.Names, fmt.Sprintf("n%d", i+1))
-		}
+		o.Names = Names(o.Nodes)
 	}
 	if len(o.Majors) > 0 && o.Engine != "" && o.Engine != Native {
 		return fmt.Errorf("majors %v: a mesh of %s has servers of one installation", o.Majors, o.Engine)

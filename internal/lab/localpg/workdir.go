@@ -42,7 +42,12 @@ func newWorkDir(ctx context.Context, dir string, acc account) (*workDir, error) 
 // with the prefix; remove removes it. Those of processes that died before they could are
 // removed first, each after release has freed what still uses it.
 func TempDir(ctx context.Context, prefix string, release func(dir string)) (path string, remove func(), err error) {
-	base, err := filepath.EvalSymlinks(os.TempDir())
+	return TempDirIn(ctx, os.TempDir(), prefix, release)
+}
+
+// TempDirIn is TempDir in another existing directory than the system's.
+func TempDirIn(ctx context.Context, base, prefix string, release func(dir string)) (path string, remove func(), err error) {
+	base, err = filepath.EvalSymlinks(base)
 	if err != nil {
 		return "", nil, err
 	}
