@@ -12,9 +12,8 @@ import (
 	"healer/internal/command/escape"
 )
 
-// The exit codes: those of the command line, and the shell's for SIGINT.
+// The exit codes beyond 1: that of the command line for wrong usage, and the shell's for SIGINT.
 const (
-	exitFailed      = 1
 	exitUsage       = 64
 	exitInterrupted = 130
 )
@@ -57,7 +56,7 @@ all nodes.`),
 		}
 		program, err := os.Executable()
 		if err != nil {
-			return exit(err)
+			return err
 		}
 		o.Program = program
 		_, err = Run(cmd.Context(), o, streams(cmd))
@@ -78,13 +77,10 @@ func streams(cmd *cobra.Command) IO {
 // exit gives the error its exit code. The result was printed already.
 func exit(err error) error {
 	switch {
-	case err == nil:
-		return nil
 	case errors.Is(err, ErrInterrupted):
 		return &cli.Exit{Code: exitInterrupted, Err: errors.New("interrupted; the demo's own temporary servers were stopped and removed")}
 	case errors.Is(err, ErrNotConverged):
-		return &cli.Exit{Code: exitFailed, Err: ErrNotConverged}
-	default:
-		return &cli.Exit{Code: exitFailed, Err: err}
+		return ErrNotConverged
 	}
+	return err
 }

@@ -5,8 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"healer/events"
+	"healer/internal/command/demo/show"
 	"healer/internal/lab/localpg/pgtest"
 )
 
@@ -178,27 +181,19 @@ func TestWatcher(t *testing.T) {
 // TestSweep: what a killed demo left is removed, and nothing of a running one.
 func TestSweep(t *testing.T) {
 	base := t.TempDir()
-	dead, alive, young := filepath.Join(base, dirPrefix+"1"), filepath.Join(base, dirPrefix+"2"), filepath.Join(base, dirPrefix+"3")
-	for _, d := range []string{dead, alive, young} {
-		if err := os.Mkdir(d, 0o755); err != nil {
+	dead := filepath.Join(base, dirPrefix+"dead")
+	if err := errors.Join(os.Mkdir(dead, 0o755), os.WriteFile(filepath.Join(dead, "owner"), nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		r := &run{opts: Options{Dir: base}, view: show.NewPlain(io.Discard)}
+		defer r.end()
+		if err := r.makeDir(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, d := range []string{dead, alive} {
-		mark, err := own(d)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer mark.Close() //nolint:errcheck // a test's file
-		if d == dead {
-			if err := mark.Close(); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	sweep(base)
 	left, err := filepath.Glob(filepath.Join(base, "*"))
-	if err != nil || len(left) != 2 || left[0] != alive || left[1] != young {
+	if err != nil || len(left) != 2 || slices.Contains(left, dead) {
 		t.Errorf("left is %v, %v", left, err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"healer/config"
 	"healer/events"
+	"healer/internal/lab/localpg"
 )
 
 // Options are the demo's settings. The zero value is not valid; see Defaults.
@@ -77,13 +78,7 @@ func (o Options) check() error {
 func (o Options) quorum() bool { return o.Commit == config.CommitQuorum }
 
 // names are the nodes of the mesh in order.
-func (o Options) names() []string {
-	names := make([]string, o.Nodes)
-	for i := range names {
-		names[i] = fmt.Sprintf("n%d", i+1)
-	}
-	return names
-}
+func (o Options) names() []string { return localpg.Names(o.Nodes) }
 
 // survivors are all nodes but the one that is killed.
 func (o Options) survivors() []string {

@@ -39,22 +39,20 @@ type progress struct {
 	Disabled map[string]bool
 }
 
-func readProgress(ctx context.Context, s *localpg.Server) (progress, error) {
-	return localpg.Value[progress](ctx, s, `
+const progressSQL = `
 		select json_build_object('head', pg_current_wal_flush_lsn(),
 			'applied', json_object_agg(s.subname, coalesce(o.remote_lsn, '0/0')),
 			'disabled', json_object_agg(s.subname, not s.subenabled))
 		from pg_subscription s
 		left join pg_replication_origin_status o on o.external_id = 'pg_' || s.oid
-		where s.subdbid = (select oid from pg_database where datname = current_database())`)
-}
+		where s.subdbid = (select oid from pg_database where datname = current_database())`
 
 // showProgress reads a node for the view.
 func (r *run) showProgress(ctx context.Context, s *localpg.Server) {
 	ctx, cancel := context.WithTimeout(ctx, queryLimit)
 	defer cancel()
 	node := s.Name()
-	p, err := readProgress(ctx, s)
+	p, err := localpg.Value[progress](ctx, s, progressSQL) // in a session that stays open
 	r.life(node, func(l *show.Life) { l.Server = s.Running() })
 	if err != nil {
 		return

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"healer/internal/command/demo/show"
-	"healer/internal/command/demo/workload"
 	"healer/internal/lab/localcluster"
 )
 
@@ -61,14 +60,11 @@ func (r *run) isolate(ctx context.Context) (string, error) {
 func (r *run) count(ctx context.Context) (string, error) {
 	acknowledged := r.signUps.Acknowledged()
 	err := localcluster.Await(ctx, func(ctx context.Context) error {
-		c := &Commits{Acknowledged: int64(len(acknowledged)), Present: int64(len(acknowledged))}
-		for _, n := range r.opts.survivors() {
-			present, err := workload.Present(ctx, r.cluster.Mesh.Node(n), acknowledged)
-			if err != nil {
-				return err
-			}
-			c.Present = min(c.Present, present)
+		present, err := r.fewest(ctx, r.opts.survivors(), acknowledged)
+		if err != nil {
+			return err
 		}
+		c := &Commits{Acknowledged: int64(len(acknowledged)), Present: present}
 		r.report.Commits = c
 		if c.Present < c.Acknowledged {
 			return errors.New(c.String())

@@ -39,6 +39,7 @@ type run struct {
 	watch   watcher
 	killed  time.Time
 	burst   workload.Burst
+	gap     []int64 // its customers, which nobody deletes
 	signUps *workload.SignUps
 	atKill  []workload.Stats
 	report  Report
@@ -48,13 +49,10 @@ type run struct {
 	lives map[string]show.Life
 }
 
-// Run runs the demo, shows it, and stops everything that it has started. The error is nil only if
+// Run runs the demo with valid options, shows it, and stops everything that it has started. The error is nil only if
 // every row of every table is equal on every node. A signal, or the end of ctx, ends it at any
 // time.
 func Run(ctx context.Context, o Options, io IO) (Report, error) {
-	if err := o.check(); err != nil {
-		return newReport(o), err
-	}
 	caller := ctx
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -116,15 +114,13 @@ func (r *run) finish(ctx context.Context, io IO, failed error) error {
 	err := r.view.Close()
 	if r.opts.JSON {
 		err = errors.Join(err, cli.WriteJSON(io.Out, r.report))
+		io.Out = io.Err
 	}
 	if !r.opts.Keep || r.cluster == nil || ctx.Err() != nil {
 		if failed != nil && !errors.Is(failed, ErrInterrupted) && r.cluster != nil {
 			fmt.Fprintln(io.Err, r.cluster.Tails(15)) // the logs are about to be removed
 		}
 		return err
-	}
-	if r.opts.JSON {
-		return errors.Join(err, r.keep(ctx, io.Err))
 	}
 	return errors.Join(err, r.keep(ctx, io.Out))
 }
@@ -146,19 +142,15 @@ func (r *run) note(format string, args ...any) {
 	r.view.Show(show.Note{At: r.now(), Text: fmt.Sprintf(format, args...)})
 }
 
-// life changes a node's state, and shows it if it is new.
+// life changes a node's state, and shows it.
 func (r *run) life(node string, change func(*show.Life)) {
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	l := r.lives[node]
-	was := l
-	l.Node = node
+	l.Node, l.At = node, r.now()
 	change(&l)
 	r.lives[node] = l
-	r.mu.Unlock()
-	if l != was {
-		l.At = r.now()
-		r.view.Show(l)
-	}
+	r.view.Show(l)
 }
 
 // saw is called with every event from NATS.

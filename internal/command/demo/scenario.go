@@ -1,19 +1,20 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"healer/events"
 	"healer/internal/command/demo/compare"
 	"healer/internal/command/demo/show"
+	"healer/internal/command/demo/workload"
 	"healer/internal/lab/localcluster"
-	"healer/internal/lab/localpg"
-	"healer/topology"
 )
 
 // step is one step of the demo: its title, time limit and action; do returns a description of the
@@ -39,6 +40,7 @@ func (r *run) steps() []step {
 		{"kill", fmt.Sprintf("SIGKILL the server and the agent of %s", kill), time.Minute, r.kill},
 		{"detect", "wait for node.failed", time.Minute, r.awaitFailed},
 		{"heal", "wait for recovery.verified", 5 * time.Minute, r.awaitVerified},
+		{"healed", fmt.Sprintf("look for the gap on every survivor, while %s is down", kill), time.Minute, r.findGap},
 		{"return", fmt.Sprintf("restore the link, start %s and its agent again", kill), time.Minute, r.restart},
 		{"rejoin", "wait for node.rejoined", time.Duration(o.Nodes) * time.Minute, r.awaitRejoined},
 		{"settle", "stop writing, wait until every node has everything", 2 * time.Minute, r.settle},
@@ -110,6 +112,11 @@ func (r *run) awaitVerified(ctx context.Context) (string, error) {
 	r.measureWrites()
 	return fmt.Sprintf("%d transactions replayed, %d rows repaired, verified %s after the kill",
 		v.TransactionsRecovered, v.RowsRepaired, seconds(r.report.VerifiedAfterMS)), nil
+}
+
+// findGap does not take the agents' word for it. Later, the killed node could have sent the rows itself.
+func (r *run) findGap(ctx context.Context) (string, error) {
+	return r.opts.laggard() + " has the rows that it lacked", r.awaitGap(ctx, r.opts.survivors())
 }
 
 // measureWrites counts what the survivors have written since the kill.
@@ -198,48 +205,46 @@ func (r *run) makeGap(ctx context.Context) (string, error) {
 		return "", err
 	}
 	r.report.GapRows = r.burst.Rows
-	at, err := r.position(ctx, node)
+	// A node applies the transactions in order, so one that has the last has the whole gap.
+	last, err := r.work.Burst(ctx, r.cluster.Mesh.Node(node), 1, func(int64) {})
 	if err != nil {
 		return "", err
 	}
-	for _, n := range r.opts.survivors() {
-		if n == late {
-			continue
-		}
-		err := localcluster.Await(ctx, func(ctx context.Context) error { return r.hasApplied(ctx, n, node, at) })
-		if err != nil {
-			return "", err
-		}
+	r.gap = slices.Concat(r.burst.Customers, last.Customers)
+	if err := r.awaitGap(ctx, slices.DeleteFunc(r.opts.survivors(), func(n string) bool { return n == late })); err != nil {
+		return "", err
 	}
 	if r.watch.count()[events.LinkRelayed] > 0 {
 		return fmt.Sprintf("%d rows took so long that the agents relay them to %s", r.burst.Rows, late), nil
 	}
-	if err := r.hasApplied(ctx, late, node, at); err == nil {
-		return "", errors.New(late + " still received the test rows, so the demo failed to cut its replication link")
+	if has, err := r.fewest(ctx, []string{late}, r.gap); err != nil || has > 0 {
+		return "", cmp.Or(err, errors.New(late+" still received the test rows, so the demo failed to cut its replication link"))
 	}
 	return fmt.Sprintf("%d rows in %d transactions are missing on %s", r.burst.Rows, r.burst.Transactions, late), nil
 }
 
-// position is the end of the node's log after another transaction, so that the progress of its
-// peers gets past it.
-func (r *run) position(ctx context.Context, node string) (topology.LSN, error) {
-	text, err := localpg.Value[string](ctx, r.cluster.Mesh.Node(node), `select pg_current_wal_insert_lsn()::text`)
-	if err != nil {
-		return 0, err
-	}
-	if _, err := r.work.Burst(ctx, r.cluster.Mesh.Node(node), 1, func(int64) {}); err != nil {
-		return 0, err
-	}
-	return topology.ParseLSN(text)
+// awaitGap waits until these nodes have the customers with which the gap begins and ends.
+func (r *run) awaitGap(ctx context.Context, nodes []string) error {
+	return localcluster.Await(ctx, func(ctx context.Context) error {
+		has, err := r.fewest(ctx, nodes, r.gap)
+		if err == nil && has < int64(len(r.gap)) {
+			err = fmt.Errorf("one of %v has only %d of the %d customers in the gap", nodes, has, len(r.gap))
+		}
+		return err
+	})
 }
 
-// hasApplied is an error unless the node has applied everything of origin up to at.
-func (r *run) hasApplied(ctx context.Context, node, origin string, at topology.LSN) error {
-	p, err := readProgress(ctx, r.cluster.Mesh.Node(node))
-	if has := p.Applied[localpg.SubscriptionName(node, origin)]; err == nil && has < at {
-		err = fmt.Errorf("%s has applied the changes from %s only up to LSN %s, and has not yet reached LSN %s", node, origin, has, at)
+// fewest returns how many of these customers the node with the fewest has.
+func (r *run) fewest(ctx context.Context, nodes []string, customers []int64) (int64, error) {
+	least := int64(len(customers))
+	for _, n := range nodes {
+		has, err := workload.Present(ctx, r.cluster.Mesh.Node(n), customers)
+		if err != nil {
+			return 0, err
+		}
+		least = min(least, has)
 	}
-	return err
+	return least, nil
 }
 
 // share lets a survivor change rows of the gap. The laggard gets these changes before the rows, so

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -19,7 +20,7 @@ import (
 )
 
 func (r *run) startServers(ctx context.Context) (string, error) {
-	if err := r.makeDir(); err != nil {
+	if err := r.makeDir(ctx); err != nil {
 		return "", err
 	}
 	inst, err := localpg.Prepare(ctx, r.opts.Major)
@@ -109,12 +110,7 @@ func (r *run) awaitAgents(ctx context.Context, cond func(context.Context) error)
 // for each other, and the agents have switched their event triggers on.
 func (r *run) awaitReady(ctx context.Context) (string, error) {
 	err := r.awaitAgents(ctx, func(ctx context.Context) error {
-		for _, s := range r.cluster.Mesh.Nodes() {
-			if active, err := localpg.Value[bool](ctx, s, "select healer_ddl.active()"); !active {
-				return errors.Join(fmt.Errorf("%s records no schema changes", s.Name()), err)
-			}
-		}
-		return r.cluster.Healthy(ctx)
+		return cmp.Or(localcluster.Recording(ctx, r.cluster.Mesh), r.cluster.Healthy(ctx))
 	})
 	if err != nil {
 		return "", err

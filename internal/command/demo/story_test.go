@@ -5,7 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"testing"
 	"time"
 
@@ -14,6 +17,8 @@ import (
 	"healer/config"
 	"healer/events"
 	"healer/events/eventstest"
+	"healer/internal/command/demo/show"
+	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
 
@@ -59,6 +64,13 @@ func TestDemo(t *testing.T) {
 	if r.FailedNode != "n1" || r.Source != "n2" || len(r.Laggards) != 1 || r.Laggards["n3"] == 0 || r.TransactionsRecovered < r.Laggards["n3"] {
 		t.Errorf("n2 heals n3: %+v", r)
 	}
+	// The demo has looked itself: before the kill, and again before the killed node could send anything.
+	story := regexp.MustCompile(`(?s)rows in (\d+) transactions are missing on n3\n.*KILL n1.*n3 has the rows that it lacked\n.*n1 runs again`)
+	if told := story.FindStringSubmatch(s.err.String()); told == nil {
+		t.Errorf("n3 has not lacked the gap, and got it while n1 was down:\n%s", &s.err)
+	} else if gap, _ := strconv.ParseInt(told[1], 10, 64); gap == 0 || r.Laggards["n3"] < gap {
+		t.Errorf("the gap has %d transactions, and the agents say that n3 lacked %d", gap, r.Laggards["n3"])
+	}
 	// Changes to rows that the laggard lacks wait for the replay, so there may be nothing to repair.
 	if r.RowsTouched == 0 || r.RowsTouched < r.RowsRepaired {
 		t.Errorf("%d of %d touched rows were repaired", r.RowsRepaired, r.RowsTouched)
@@ -82,6 +94,25 @@ func TestDemo(t *testing.T) {
 	}
 	if r.Events[events.NodeFailed] != 1 || r.Events[events.RecoveryVerified] != 1 || r.Events[events.NodeRejoined] != 1 {
 		t.Errorf("the same event of three agents must count once: %v\n%s", r.Events, &s.err)
+	}
+}
+
+func TestViewKeepsItsSession(t *testing.T) {
+	t.Parallel()
+	s := pgtest.Server(t, localpg.ServerOptions{Name: "n1"})
+	r := &run{opts: Defaults(), view: show.NewPlain(io.Discard), lives: map[string]show.Life{}}
+	observer, err := s.Connect(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer observer.Close(t.Context())
+	var pids [3]int
+	for i := range pids {
+		r.showProgress(t.Context(), s)
+		const sql = `select pid from pg_stat_activity where query = $1`
+		if err := observer.QueryRow(t.Context(), sql, progressSQL).Scan(&pids[i]); err != nil || pids[i] != pids[0] {
+			t.Fatalf("the sessions of the polls are %v: %v", pids, err)
+		}
 	}
 }
 

@@ -109,8 +109,8 @@ func (wr *writer) committed(rows int64) {
 // Burst is many rows that one node has written at once.
 type Burst struct {
 	Transactions, Rows int64
-	// Orders are those that the burst has written and not deleted.
-	Orders []int64
+	// Customers and Orders are those that the burst has written and not deleted.
+	Customers, Orders []int64
 }
 
 // Burst writes at least so many rows on a node: orders with their lines, updates and deletes, in
@@ -129,7 +129,7 @@ func (w *Workload) Burst(ctx context.Context, on *localpg.Server, rows int, prog
 		b.Rows += changed
 		progress(b.Rows)
 	})
-	b.Orders = c.orders
+	b.Customers, b.Orders = c.customers, c.orders
 	if err != nil {
 		return b, fmt.Errorf("burst on %s: %w", on.Name(), err)
 	}
