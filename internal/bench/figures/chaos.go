@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -73,6 +74,48 @@ func rewriteSoak(page, file string) error {
 	row := fmt.Sprintf("| %d | %d | %d | %d | %d | %d |\n",
 		len(runs), transactions, len(faults), len(distinct(faults)), unjudged, violated)
 	return bench.Rewrite(page, "bench-soak", head+row+caption)
+}
+
+// rewriteTrials sums up the runs of a real application, with a row for each value of --writers.
+func rewriteTrials(mark string) writer {
+	return func(page, file string) error {
+		runs, err := ReadLines[report.Result](file)
+		if err != nil {
+			return err
+		}
+		text := "| writers | commit | runs | healthy without a person | equal | check held | rows in conflict | transactions left out |\n" +
+			"|---|---|---:|---:|---:|---:|---:|---:|\n"
+		for _, writers := range []string{"all", "primary"} {
+			own := slices.DeleteFunc(slices.Clone(runs), func(r report.Result) bool { return r.Writers != writers })
+			if len(own) == 0 {
+				return fmt.Errorf("%s has no results with --writers %s", file, writers)
+			}
+			text += trialRow(own)
+		}
+		caption := fmt.Sprintf("\n*Healer %s, PostgreSQL %d, %d cores.*\n", runs[0].Version, runs[0].PG, runs[0].Cores)
+		return bench.Rewrite(page, mark, text+caption)
+	}
+}
+
+// trialRow counts a run without a verdict, but in no other column.
+func trialRow(runs []report.Result) string {
+	var healthy, equal, held, conflicts, leftOut int
+	one := map[bool]int{true: 1}
+	for _, r := range runs {
+		v := r.Application
+		if v == nil {
+			continue
+		}
+		healthy += one[v.Healthy]
+		equal += one[v.Equal]
+		held += one[len(v.CheckHeld) > 0 && !slices.Contains(slices.Collect(maps.Values(v.CheckHeld)), false)]
+		for _, table := range v.Tables {
+			conflicts += table.Conflicts
+			leftOut += table.LeftOut
+		}
+	}
+	return fmt.Sprintf("| %s | %s | %d | %d | %d | %d | %d | %d |\n",
+		runs[0].Writers, runs[0].Commit, len(runs), healthy, equal, held, conflicts, leftOut)
 }
 
 // rewriteRuns replaces the table of a series for which package report has one.
