@@ -260,8 +260,8 @@ func (r *run) violate(checker, format string, args ...any) {
 	r.found(check.Violation{Checker: checker, Detail: fmt.Sprintf(format, args...)})
 }
 
-// needs records why a person is needed.
-func (r *run) needs(code string) { r.out.Run.NeedsPerson = append(r.out.Run.NeedsPerson, code) }
+// needs records why a person is needed: a code of Healer, or a word of the run.
+func (r *run) needs(why string) { r.out.Run.NeedsPerson = append(r.out.Run.NeedsPerson, why) }
 
 // expect checks the scenario's own expectations.
 func (r *run) expect() {

@@ -149,7 +149,11 @@ func stops(all []events.Event) []string {
 			links, end = healed.Links, "; the agents have healed it"
 		}
 		for _, l := range links {
-			stop := strings.TrimSpace(fmt.Sprintf("%s to %s, cause: %s %s", l.Provider, l.Subscriber, l.Cause.Kind, l.Cause.Table))
+			cause := strings.TrimSpace(string(l.Cause.Kind) + " " + l.Cause.Table)
+			if end != "" && cause == string(topology.CauseDuplicateKey) { // the kind of every takeover, also of a rejoin's
+				cause = "the agents had taken it over"
+			}
+			stop := fmt.Sprintf("%s to %s, cause: %s", l.Provider, l.Subscriber, cause)
 			lines[stop] = max(lines[stop], stop+end) // whichever event comes first
 		}
 	}

@@ -26,7 +26,7 @@ func TestVerdictNamesStoppedLinks(t *testing.T) {
 	}
 	reported, quick := link("n2", topology.CauseDuplicateKey, "public.jobs"), link("n3", topology.CauseDuplicateKey, "public.tags")
 	v := trial.Verdict{Stops: stops([]events.Event{
-		event(events.LinkHealed, events.Healed{Links: []topology.Flow{reported, quick}}),
+		event(events.LinkHealed, events.Healed{Links: []topology.Flow{reported, quick, link("n4", topology.CauseDuplicateKey, "")}}),
 		event(events.LinkStalled, reported),
 		event(events.LinkRestored, reported),
 		event(events.LinkStalled, link("n3", topology.CauseSlotLost, "")),
@@ -36,6 +36,7 @@ func TestVerdictNamesStoppedLinks(t *testing.T) {
 		{"link stopped", "n1 to n2, cause: duplicate_key public.jobs; the agents have healed it"},
 		{"link stopped", "n1 to n3, cause: duplicate_key public.tags; the agents have healed it"},
 		{"link stopped", "n1 to n3, cause: slot_lost"},
+		{"link stopped", "n1 to n4, cause: the agents had taken it over; the agents have healed it"},
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q", got)
