@@ -215,6 +215,7 @@ var (
 	readers = []string{
 		"$JS.API.STREAM.INFO.HEALER_APP", "$JS.API.CONSUMER.CREATE.HEALER_APP.>", "$JS.API.CONSUMER.MSG.NEXT.HEALER_APP.>",
 		"$JS.API.DIRECT.GET.HEALER_APP.>", "$JS.API.DIRECT.GET.HEALER_APP", "$JS.ACK.HEALER_APP.>", "$JS.ACK.*.*.HEALER_APP.>",
+		"$JS.API.CONSUMER.INFO.HEALER_APP.*", "$JS.API.INFO", "$JS.API.STREAM.NAMES",
 	}
 )
 
@@ -266,6 +267,13 @@ func readersOnlyRead(t *testing.T, domained bool) {
 	t.Cleanup(stop)
 	publish(t, agent, all[4])
 	live.Await(t, 5)
+
+	legacy, err := reader.nc.JetStream()
+	check(t, err)
+	pulled, err := legacy.PullSubscribe(events.Subject("app", ">"), "mine")
+	check(t, err)
+	_, err = pulled.Fetch(1, nats.MaxWait(patience))
+	check(t, err)
 
 	// A reader must not be able to add an event, or to remove one.
 	forged := eventstest.Make(t, "app", events.NodeFailed, "forged")

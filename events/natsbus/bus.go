@@ -97,7 +97,13 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		return nil, openFault(o, err)
 	}
 	retry, recheck := make(chan struct{}, 1), make(chan struct{}, 1)
-	client, err := dial(ctx, o.DialOptions, func() { beat.Signal(recheck); beat.Signal(retry) })
+	var private []nats.Option
+	if o.Access.TokenFile != "" {
+		// An agent without a server of its own, such as a witness, hides its inbox from readers too. Other logins are
+		// those of an external server, whose permissions may allow only the usual inbox.
+		private = append(private, nats.CustomInboxPrefix(ownInbox))
+	}
+	client, err := dial(ctx, o.DialOptions, func() { beat.Signal(recheck); beat.Signal(retry) }, private...)
 	if err != nil {
 		return nil, errors.Join(err, box.Close())
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -62,7 +63,7 @@ type Client struct {
 // the background, and Connected reports the result.
 func Dial(ctx context.Context, o DialOptions) (*Client, error) { return dial(ctx, o, func() {}) }
 
-func dial(ctx context.Context, o DialOptions, up func()) (*Client, error) {
+func dial(ctx context.Context, o DialOptions, up func(), more ...nats.Option) (*Client, error) {
 	if err := events.CheckCluster(o.Cluster); err != nil {
 		return nil, codes.New("nats_options").Remedy("rename the cluster").Wrap(err)
 	}
@@ -76,7 +77,7 @@ func dial(ctx context.Context, o DialOptions, up func()) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, set := range append(c.connOptions(o), access...) {
+	for _, set := range slices.Concat(c.connOptions(o), access, more) {
 		if err := set(&opts); err != nil {
 			return nil, codes.New("nats_options").Remedy("correct the nats section of the configuration").Wrap(err)
 		}

@@ -2,6 +2,7 @@ package natsbus
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -223,6 +224,9 @@ func (h *history) consumer(ctx context.Context, st jetstream.Stream) (jetstream.
 	cfg := h.config
 	if h.next > 0 {
 		cfg.DeliverPolicy, cfg.OptStartSeq, cfg.OptStartTime = jetstream.DeliverByStartSequencePolicy, h.next, nil
+	}
+	if h.client.nc.Opts.InboxPrefix == ownInbox {
+		cfg.Name = ownConsumer + rand.Text()
 	}
 	return st.CreateConsumer(ctx, cfg)
 }

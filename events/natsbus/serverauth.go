@@ -13,7 +13,6 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"healer/events"
 	"healer/internal/file/secretfile"
 	"healer/internal/file/tlsfile"
 )
@@ -72,30 +71,6 @@ type authenticator struct {
 
 func newAuthenticator(a Authentication, cluster string) *authenticator {
 	return &authenticator{Authentication: a, reader: readerPermissions(cluster, a.Shared), own: rand.Text(), system: rand.Text(), refused: map[string]uint64{}}
-}
-
-// readerPermissions are those of a client that only reads the events of a cluster;
-// docs/operating/security.md has the same for an external NATS. They do not suffice without openReaders.
-func readerPermissions(cluster string, shared []string) *server.Permissions {
-	stream := events.Stream(cluster)
-	var deny []string
-	for _, name := range shared {
-		made, next := createConsumer+stream+"."+name, "$JS.API.CONSUMER.MSG.NEXT."+stream+"."+name
-		deny = append(append(deny, made, made+".>", next), acks(stream, name)...)
-	}
-	return &server.Permissions{
-		Publish: &server.SubjectPermission{Deny: deny, Allow: append(acks(stream, "*"),
-			"$JS.API.STREAM.INFO."+stream, createConsumer+stream+".>", "$JS.API.CONSUMER.MSG.NEXT."+stream+".>",
-			"$JS.API.DIRECT.GET."+stream, "$JS.API.DIRECT.GET."+stream+".>",
-		)},
-		Subscribe: &server.SubjectPermission{Allow: []string{events.Subject(cluster, ">"), "_INBOX.>"}},
-	}
-}
-
-// acks are the subjects by which a consumer's messages are acknowledged: without and with the domain and
-// the account's hash.
-func acks(stream, consumer string) []string {
-	return []string{"$JS.ACK." + stream + "." + consumer + ".>", "$JS.ACK.*.*." + stream + "." + consumer + ".>"}
 }
 
 // configure adds the authentication to a server's options. It returns the password by

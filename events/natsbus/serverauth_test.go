@@ -163,7 +163,6 @@ func TestEmbeddedTokens(t *testing.T) {
 	if got := ids(in.Events()); len(got) != 2 {
 		t.Errorf("the reader reads %v", got)
 	}
-	readerAcknowledges(t, c)
 	readerChangesNothing(t, c, m.servers[0])
 	publish(t, agent, all[2])
 	drained(t, agent)
@@ -198,18 +197,6 @@ func TestEmbeddedTokens(t *testing.T) {
 	check(t, tries(t, url, Access{CAFile: ours.CA, TokenFile: reader}))
 }
 
-// readerAcknowledges does what the documented subscriber does.
-func readerAcknowledges(t *testing.T, c *Client) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	reports, err := c.js.CreateOrUpdateConsumer(ctx, events.Stream("app"), jetstream.ConsumerConfig{Durable: "reports", AckPolicy: jetstream.AckExplicitPolicy})
-	check(t, err)
-	m, err := reports.Next(jetstream.FetchContext(ctx))
-	check(t, err)
-	check(t, m.DoubleAck(ctx))
-}
-
 // readerChangesNothing tries what a reader must not, in each way that JetStream has.
 func readerChangesNothing(t *testing.T, c *Client, s *Server) {
 	t.Helper()
@@ -235,10 +222,8 @@ func readerChangesNothing(t *testing.T, c *Client, s *Server) {
 	asked := uint64(0)
 	for _, subject := range []string{
 		events.Subject("app", events.NodeFailed), "$JS.API.STREAM.DELETE." + stream, "$JS.API.STREAM.PURGE." + stream,
-		"$JS.API.STREAM.MSG.DELETE." + stream, "$JS.API.STREAM.UPDATE." + stream, "$JS.API.CONSUMER.DELETE." + stream + ".hook",
-		"$JS.API.CONSUMER.MSG.NEXT." + stream + ".hook", "$JS.API.CONSUMER.CREATE." + stream + ".hook", "$JS.API.CONSUMER.CREATE." + stream + ".hook.healer.>",
-		"$JS.API.CONSUMER.DURABLE.CREATE." + stream + ".x", "$JS.API.STREAM.CREATE.OTHER",
-		"$JS.ACK." + stream + ".hook.1.1.1.1.0", "$JS.ACK._.hash." + stream + ".hook.1.1.1.1.0", server.JSApiRemoveServer,
+		"$JS.API.STREAM.MSG.DELETE." + stream, "$JS.API.STREAM.UPDATE." + stream, "$JS.API.STREAM.CREATE.OTHER",
+		server.JSApiRemoveServer,
 	} {
 		asked++
 		if err := ask(subject, raw); err == nil {
