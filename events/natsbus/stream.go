@@ -44,6 +44,8 @@ type stream struct {
 	// accepts events again.
 	recheck chan struct{}
 	retry   chan<- struct{}
+	// alone is set if the stream's server is in no cluster. Only keep uses it.
+	alone bool
 
 	mu       sync.Mutex
 	ready    bool
@@ -95,7 +97,7 @@ func (s *stream) keep(ctx context.Context) {
 		switch {
 		case err != nil:
 			next = wait.NextBackOff()
-		case replicas < s.want.Replicas:
+		case replicas < s.want.Replicas && !s.alone:
 			next = 5 * time.Second
 		}
 		if err == nil {
@@ -137,8 +139,8 @@ func (s *stream) note(replicas int, err error) {
 	}
 }
 
-// ensure makes the stream if it is missing and raises its replicas if it has too
-// few. It returns how many it has, and an error when it accepts no events.
+// ensure makes the stream if it is missing, and corrects the number of its replicas.
+// It returns how many it has, and an error when it accepts no events.
 func (s *stream) ensure(ctx context.Context) (int, error) {
 	st, err := s.find(ctx)
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
@@ -158,16 +160,22 @@ func (s *stream) ensure(ctx context.Context) (int, error) {
 		return have.Replicas, fmt.Errorf("NATS stream %s, which stores Healer's events, currently has no leader: "+
 			"a majority of its NATS servers must be running and connected", s.name)
 	}
-	if have.Replicas >= s.want.Replicas {
+	s.alone = info.Cluster == nil || info.Cluster.Name == "" && len(info.Cluster.Replicas) == 0
+	right := have
+	right.Replicas = max(have.Replicas, s.want.Replicas)
+	if s.alone {
+		// A single server of version 2.9 accepts an update to more replicas, and then does not load the stream at its
+		// next start. Agents before release 0.8 have made such updates.
+		right.Replicas = 1
+	}
+	if right.Replicas == have.Replicas {
 		return have.Replicas, nil
 	}
-	raised := have
-	raised.Replicas = s.want.Replicas
-	if _, err := s.js.UpdateStream(ctx, raised); err != nil {
-		s.log.Debug("stream cannot have more replicas yet", "stream", s.name, "replicas", have.Replicas, "wanted", raised.Replicas, "error", err)
+	if _, err := s.js.UpdateStream(ctx, right); err != nil {
+		s.log.Debug("stream cannot change its replicas yet", "stream", s.name, "replicas", have.Replicas, "wanted", right.Replicas, "error", err)
 		return have.Replicas, nil
 	}
-	return raised.Replicas, nil
+	return right.Replicas, nil
 }
 
 // find returns the stream as it is.
