@@ -97,7 +97,9 @@ func (j *Judge) reason(t tally, v Verdict) string {
 		if v.Unwatched {
 			parts = append(parts, "the agent is down")
 		}
-		parts = append(parts, "PostgreSQL answers "+observers(t.refuting))
+		if v.Life != LifeSuspected {
+			parts = append(parts, "PostgreSQL answers the probes of "+observers(t.refuting))
+		}
 		if v.Life == LifeReturning {
 			parts = append(parts, "it failed earlier and has not been accepted back yet")
 		}
@@ -107,6 +109,10 @@ func (j *Judge) reason(t tally, v Verdict) string {
 	if len(t.accusing) > 0 {
 		parts = append(parts, fmt.Sprintf("%s (%d of %d members, %d needed)",
 			j.accusations(t.accusing), len(t.counted), len(j.voters), j.votesNeeded(t)))
+	}
+	if len(t.refuting) > 0 && v.Life == LifeSuspected {
+		// The node may have died since these probes.
+		parts = append(parts, "not confirmed by "+observers(t.refuting))
 	}
 	if len(parts) == 0 {
 		return "the probe results do not show whether the node is up"

@@ -3,6 +3,8 @@ package events
 import (
 	"maps"
 	"slices"
+
+	"healer/internal/rules/runend"
 )
 
 // Kind is what happened, as the last two tokens of an event's subject.
@@ -106,7 +108,7 @@ func severities() map[Kind]Severity {
 		NodeMaintenance: Warning, NodeUnwatched: Warning, NodeWatched: Info, NodeFlapping: Warning,
 		RecoveryPlanned: Info, RecoveryRefused: Critical, RecoveryStarted: Info,
 		RecoveryStep: Info, RecoveryVerified: Info, RecoveryIncomplete: Warning, RecoveryFailed: Critical,
-		RecoveryCancelled: Warning, RecoveryAcknowledged: Info,
+		RecoveryCancelled: Warning, RecoveryAcknowledged: Info, runend.Kind: Info,
 		LinkStalled: Critical, LinkRestored: Info,
 		SlotCreated: Info, SlotAtRisk: Warning, SlotReleased: Critical,
 		DivergenceFound: Critical, DivergenceRepaired: Info,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"healer/events"
+	"healer/internal/rules/runend"
 	"healer/planner"
 	"healer/topology"
 )
@@ -24,10 +25,13 @@ import (
 //	rejoined    the nodes that now subscribe to the returned node. Of two runs of one plan, the
 //	            later may find half of it done; one that finds all of it done publishes nothing.
 //	refused     the reason and the node.
-//	failed, cancelled   the run.
+//	failed, cancelled, ended   the run.
 
 // announcePlan publishes recovery.planned.
 func (r *run) announcePlan(p planner.Plan) {
+	if r.tentative() {
+		return
+	}
 	data := planned(p)
 	detail := "estimate"
 	if p.Fenced {
@@ -68,7 +72,12 @@ func planned(p planner.Plan) events.Planned {
 // announceStart publishes recovery.started once a step has changed something, or at least tried to. A run that only checks, or
 // finds that another agent is doing the work, has not started anything.
 func (r *run) announceStart() {
-	r.started.Do(func() {
+	r.start.Do(func() {
+		unannounced := r.tentative()
+		r.started.Store(true)
+		if unannounced {
+			r.announcePlan(r.initial)
+		}
 		r.publish(events.RecoveryStarted, events.Started{Plan: string(r.initial.Kind), Node: r.initial.Node, Run: r.id}, r.id)
 	})
 }
@@ -76,7 +85,7 @@ func (r *run) announceStart() {
 // announceStep publishes recovery.step. It skips a step that another agent is doing, because this agent would report that again
 // in every pass of its main loop.
 func (r *run) announceStep(o StepOutcome) {
-	if o.State == StepYielded {
+	if o.State == StepYielded || o.State == StepAlready && r.tentative() {
 		return
 	}
 	data := events.Step{
@@ -124,8 +133,31 @@ func (r *run) announceVerified() {
 	r.announceResult(data, targets...)
 }
 
-// announceEnd publishes how the run of the plan ended. cause is why its context ended.
+// announceEnd publishes how the run of the plan ended. cause is why its context ended. A run that has started gets a closing
+// event even if it has no result, such as a comparison after a rejoin.
 func (r *run) announceEnd(o Outcome, cause error) {
+	r.announceOutcome(o, cause)
+	if !r.started.Load() || r.closed.Load() {
+		return
+	}
+	state := string(StepDone)
+	if o.State == Yielded || o.State == Cancelled {
+		state = string(o.State)
+	}
+	r.publish(runend.Kind, runend.Ended{
+		Plan: string(r.initial.Kind), Node: r.initial.Node, Run: r.id, State: state, DurationMS: o.Duration.Milliseconds(),
+	}, r.id)
+}
+
+// closes reports whether an event of this kind tells how a run has ended.
+func closes(k events.Kind) bool {
+	return slices.Contains([]events.Kind{
+		events.RecoveryVerified, events.RecoveryIncomplete, events.RecoveryFailed, events.RecoveryRefused, events.RecoveryCancelled,
+		events.NodeRejoined, events.NodeDropped, events.LinkHealed, events.SchemaSynced,
+	}, k)
+}
+
+func (r *run) announceOutcome(o Outcome, cause error) {
 	switch o.State {
 	case Verified, Incomplete:
 		r.announceEqual(o)
@@ -278,6 +310,9 @@ func fact(p planner.Plan, k events.Kind, detail ...string) events.Fact {
 func (r *run) publish(k events.Kind, data any, detail ...string) {
 	if !r.alive() {
 		return
+	}
+	if closes(k) {
+		r.closed.Store(true)
 	}
 	e, err := events.New(fact(r.initial, k, detail...), r.cfg.Agent, r.cfg.Now(), data)
 	if err == nil {

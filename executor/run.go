@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -49,8 +50,11 @@ type run struct {
 	noteMu sync.Mutex
 	seq    int
 
-	started sync.Once
-	mu      sync.Mutex
+	// start publishes recovery.started. started is set from then on, closed once an event has told how the run ended.
+	start           sync.Once
+	started, closed atomic.Bool
+
+	mu sync.Mutex
 	// next is the plan that the observe step found.
 	next *planner.Plan
 	// dead is set by a failpoint: nothing is recorded or published from then on.

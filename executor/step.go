@@ -11,6 +11,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"healer/internal/codes"
+	"healer/internal/rules/runend"
 	"healer/planner"
 	"healer/topology"
 )
@@ -73,6 +74,9 @@ func (r *run) tryOnce(ctx context.Context, p planner.Plan, s planner.Step) (Step
 		return "", Result{}, err
 	}
 	res, err := h.Apply(ctx, p, s)
+	if errors.Is(err, runend.ErrAlready) {
+		return StepAlready, res, nil
+	}
 	readsOnly := s.Kind == planner.StepCheck || s.Kind == planner.StepDrain
 	if !readsOnly && (err == nil || topology.ClassOf(err) != topology.Conflict) {
 		r.announceStart()

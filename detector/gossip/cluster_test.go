@@ -348,7 +348,7 @@ func TestFalseSuspicionIsRefuted(t *testing.T) {
 		c.never("n3 failed", 20*time.Second, func() bool {
 			return c.verdict("n1", "n3").Life == detector.LifeFailed || c.verdict("n2", "n3").Life == detector.LifeFailed
 		})
-		if v := c.verdict("n1", "n3"); !strings.Contains(v.Reason, "PostgreSQL answers n3") || len(v.Evidence) != 3 {
+		if v := c.verdict("n1", "n3"); !strings.Contains(v.Reason, "PostgreSQL answers the probes of n3") || len(v.Evidence) != 3 {
 			t.Errorf("the verdict does not show who refutes: %+v", v)
 		}
 		// An answer that is repeated all the time refutes every accusation.

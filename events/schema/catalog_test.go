@@ -6,6 +6,7 @@ import (
 
 	"healer/events"
 	"healer/executor"
+	"healer/internal/rules/runend"
 	"healer/planner"
 	"healer/topology"
 )
@@ -42,9 +43,9 @@ func catalog() []entry {
 			Evidence: []events.Witnessed{evidence[condition]},
 		}
 	}
-	flapping := judged("returning", "answered", "PostgreSQL answers n1, n2; it is held down")
+	flapping := judged("returning", "answered", "PostgreSQL answers the probes of n1, n2; it is held down")
 	flapping.Failures, flapping.HoldDownMS, flapping.Held = []time.Time{at.Add(-2 * time.Minute), at.Add(-time.Minute), at}, 5000, true
-	unwatched := judged("up", "answered", "the agent is down; PostgreSQL answers n1, n2")
+	unwatched := judged("up", "answered", "the agent is down; PostgreSQL answers the probes of n1, n2")
 	unwatched.Unwatched, unwatched.AgentSince, unwatched.Findings = true, 1767322801000000, []string{"agent_gone"}
 	said := events.Said{Kind: "pause", Subject: "n3", At: at, Until: at.Add(30 * time.Minute), By: "ada", Reason: "new disk"}
 	maintenance, resumed, ack := said, said, said
@@ -59,17 +60,17 @@ func catalog() []entry {
 	}}
 	return []entry{
 		{events.NodeSuspected, "A member accuses the node, and it has not answered since.", perLife, judged("suspected", "refused", "n1 says: connection refused (1 of 3 members, 2 needed)")},
-		{events.NodeRefuted, "The suspicion is over: the node answers.", perLife, judged("up", "answered", "PostgreSQL answers n1, n2")},
+		{events.NodeRefuted, "The suspicion is over: the node answers.", perLife, judged("up", "answered", "PostgreSQL answers the probes of n1, n2")},
 		{events.NodeFailed, "The node is judged lost.", perLife, judged("failed", "refused", "n1, n2 say: connection refused (2 of 3 members, 2 needed)")},
 		{events.NodeLeft, "The node was stopped as planned.", perLife, judged("left", "leaving", "its agent has said that it leaves")},
-		{events.NodeReturned, "A lost node answers again.", perLife, judged("returning", "answered", "PostgreSQL answers n1, n2; it failed before and waits to be admitted")},
+		{events.NodeReturned, "A lost node answers again.", perLife, judged("returning", "answered", "PostgreSQL answers the probes of n1, n2; it failed before and waits to be admitted")},
 		{
 			events.NodeRejoined, "A returned node has rejoined, also by a readmission or a rebuild.", "recovery, survivors or run",
 			events.Rejoined{Node: "n3", Survivors: []string{"n1", "n2"}, DurationMS: 412, PhasesMS: map[string]int64{"check": 9, "drain": 350, "unfence": 31}, Run: "01kc"},
 		},
 		{events.NodeFlapping, "The node fails again and again: its hold-down grows.", perLife + ", hold-down", flapping},
 		{events.NodeUnwatched, "The node's agent is gone, but its server answers.", perLife + ", start of its agent", unwatched},
-		{events.NodeWatched, "A node that was unwatched, or has left, has an agent again.", perLife + ", start of the missing agent", judged("up", "answered", "PostgreSQL answers n1, n2")},
+		{events.NodeWatched, "A node that was unwatched, or has left, has an agent again.", perLife + ", start of the missing agent", judged("up", "answered", "PostgreSQL answers the probes of n1, n2")},
 		{events.DivergenceFound, "With `verification.mode: continuous`: a row is not the same on all nodes.", "node, table, key, since", differing},
 		{events.DivergenceRepaired, "The row is equal again.", "node, table, key, since", differing},
 		{events.FindingRaised, "A constraint is broken on the node, or some of its changes do not arrive although its links move. Repeated once a day.", "node, time", events.Findings{
@@ -127,6 +128,10 @@ func catalog() []entry {
 		{
 			events.RecoveryStarted, "A run of a plan has begun. A recovery that is resumed has several runs.", "recovery, run",
 			events.Started{Plan: "recovery", Node: "n3", Run: "01kc"},
+		},
+		{
+			runend.Kind, "A run has ended without one of the other results, such as the comparison after a rejoin.", "recovery, run",
+			runend.Ended{Plan: "rejoin", Node: "n3", Run: "01kc", State: "done", DurationMS: 310},
 		},
 		{
 			events.RecoveryStep, "A step of a plan has ended.", "recovery, step; if it is not done, also state, run",

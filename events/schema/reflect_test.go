@@ -17,7 +17,7 @@ type object = goschema.Object
 
 func readSource(t *testing.T) goschema.Source {
 	t.Helper()
-	s, err := goschema.Read("../..", "events", "topology", "executor")
+	s, err := goschema.Read("../..", "events", "topology", "executor", "internal/rules/runend")
 	if err != nil {
 		t.Fatal(err)
 	}

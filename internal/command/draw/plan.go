@@ -8,6 +8,7 @@ import (
 
 	"healer/events"
 	"healer/internal/command/words"
+	"healer/internal/rules/runend"
 )
 
 // Plans are recoveries and rejoins with their steps, in the order of their first events.
@@ -42,7 +43,8 @@ func (ps *Plans) Take(e events.Event) {
 		var d events.Step
 		decode(e, &d)
 		p.ended(d)
-	case events.RecoveryVerified, events.RecoveryIncomplete, events.NodeRejoined, events.NodeDropped, events.RecoveryFailed, events.RecoveryCancelled:
+	case events.RecoveryVerified, events.RecoveryIncomplete, events.NodeRejoined, events.NodeDropped, events.RecoveryFailed, events.RecoveryCancelled,
+		runend.Kind:
 		p.End = string(e.Kind()) + " " + Line(words.Of(e))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"healer/events"
+	"healer/internal/rules/runend"
 	"healer/topology"
 )
 
@@ -38,6 +39,9 @@ func Of(e events.Event) string {
 func describers() map[events.Kind]func(json.RawMessage) string {
 	return map[events.Kind]func(json.RawMessage) string{
 		events.RecoveryPlanned: as(func(p events.Planned) string {
+			if len(p.Steps) == 1 {
+				return p.Plan + ", 1 step: " + p.Steps[0].Kind
+			}
 			if len(p.Lanes) == 0 {
 				return fmt.Sprintf("%s, %d steps", p.Plan, len(p.Steps))
 			}
@@ -73,6 +77,9 @@ func describers() map[events.Kind]func(json.RawMessage) string {
 				text += fmt.Sprintf("; LEFT OUT %s (%s): %s; next: %s", l.Node, l.Reason, l.Why, l.Remedy)
 			}
 			return text
+		}),
+		runend.Kind: as(func(e runend.Ended) string {
+			return fmt.Sprintf("%s %s after %s", e.Plan, e.State, ms(e.DurationMS))
 		}),
 		events.RecoveryFailed:    as(failedWords),
 		events.RecoveryCancelled: as(failedWords),

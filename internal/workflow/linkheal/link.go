@@ -8,6 +8,7 @@ import (
 	"healer/executor"
 	"healer/internal/data/carry/replay"
 	"healer/internal/data/unique/duplicate"
+	"healer/internal/rules/runend"
 	"healer/internal/workflow/step"
 	"healer/planner"
 	"healer/postgres/engine"
@@ -116,7 +117,7 @@ type Run struct {
 // Handlers implements step.Workflow. The step has no check for being done already, because only applying the backlog shows
 // whether a duplicate is left.
 func (r Run) Handlers() map[planner.StepKind]executor.Handler {
-	return map[planner.StepKind]executor.Handler{planner.StepSettle: r.nodes.WithSaved(r.resolve)}
+	return map[planner.StepKind]executor.Handler{planner.StepSettle: r.nodes.WithSaved(r.settle)}
 }
 
 // Rules implements step.Workflow.
@@ -125,8 +126,12 @@ func (Run) Rules() step.Rules { return step.Rules{Retry: true, Deadlines: true} 
 // Close implements step.Workflow. No session outlasts the step.
 func (Run) Close(context.Context) error { return nil }
 
-func (r Run) resolve(ctx context.Context, p planner.Plan, _ planner.Step) (executor.Result, error) {
-	return r.Resolve(ctx, stoppedOf(p), r.options(p))
+func (r Run) settle(ctx context.Context, p planner.Plan, _ planner.Step) (executor.Result, error) {
+	res, late, err := r.resolve(ctx, stoppedOf(p), r.options(p))
+	if late {
+		return res, runend.ErrAlready
+	}
+	return res, err
 }
 
 func (r Run) options(p planner.Plan) Options {

@@ -66,15 +66,21 @@ func (l *takenLink) setsAside() bool { return duplicate.SetsAside(l.backlog) }
 // the links back to their subscriptions. It also resolves the duplicates that are recorded on the servers, but fails because of
 // those only if links is empty. If another session is already doing this, the error has the class Conflict.
 func (r *Resolver) Resolve(ctx context.Context, links []Stopped, o Options) (executor.Result, error) {
+	res, _, err := r.resolve(ctx, links, o)
+	return res, err
+}
+
+// resolve is Resolve. late is set if all the links had been healed already, and nothing else was left to do.
+func (r *Resolver) resolve(ctx context.Context, links []Stopped, o Options) (_ executor.Result, late bool, _ error) {
 	now, err := r.nodes.Now(ctx)
 	if err != nil {
-		return executor.Result{}, err
+		return executor.Result{}, false, err
 	}
 	s := &attempt{Nodes: now, engine: r.engine, resolver: r, options: o.among(now, links)}
 	peers, err := s.Peers(ctx, s.options.Nodes)
 	defer step.ClosePeers(ctx, peers)
 	if err != nil { // a new plan can leave out that node
-		return executor.Result{}, codes.New("node_unreachable").Conflict().Wrap(err)
+		return executor.Result{}, false, codes.New("node_unreachable").Conflict().Wrap(err)
 	}
 	defer s.closeSessions(ctx)
 	s.duplicates, err = duplicate.Begin(ctx, peers, o.rules(now))
@@ -82,7 +88,8 @@ func (r *Resolver) Resolve(ctx context.Context, links []Stopped, o Options) (exe
 		s.marked = newMarked(r.engine, now, peers, s.duplicates)
 		err = s.heal(ctx, links)
 	}
-	return s.result(), postgres.Wrap("", err)
+	late = err == nil && len(links) > 0 && len(s.links) == 0 && s.marked.written == 0
+	return s.result(), late, postgres.Wrap("", err)
 }
 
 // heal does the work of Resolve. After a transient error the links stay taken over. After any other error they are handed
