@@ -259,7 +259,7 @@ linters:
       # The homes.
       - {linters: [depguard], text: keeps a pool, path: '^postgres/\w+\.go'}
       - {linters: [depguard], text: speak logical replication, path: ^(postgres|internal/data/server/wal)/}
-      - {linters: [depguard], text: speaks NATS, path: ^events/natsbus/}
+      - {linters: [depguard], text: speaks NATS, path: ^(events/natsbus|examples)/}
       - {linters: [depguard], text: uses memberlist, path: ^(detector/gossip|internal/bench/detect)/}
       - {linters: [depguard], text: use log/slog, path: ^detector/gossip/} # memberlist wants a log.Logger
       - {linters: [depguard], text: only commands, path: ^(cmd|internal/command)/}

@@ -102,24 +102,29 @@ postgres: ## Install the PostgreSQL servers for demo and tests
 demo: build postgres ## Run a real cluster here, kill a node, watch it heal
 	bin/healer demo $(ARGS)
 
-# What some tests need from Debian 12: a second engine, a manager of standbys, a pooler, a proxy, a browser.
+# What some tests need from Debian 12: a second engine, a manager of standbys, a pooler, a proxy, a browser, an old NATS,
+# and Node.js for the subscriber in examples/.
 # No package may start a server of its own: the tests start theirs. Where they cannot be
 # installed, these tests skip and say so.
 .PHONY: packages
-packages: ## Install pglogical, Patroni, PgBouncer, HAProxy and Chromium for the tests (Debian 12, root)
+packages: ## Install pglogical, Patroni, PgBouncer, HAProxy, Chromium, NATS and Node.js for the tests (Debian 12, root)
 	@need=()
 	[[ -e /usr/lib/postgresql/15/lib/pglogical.so ]] || need+=(postgresql-15-pglogical)
 	command -v patroni >/dev/null && command -v patroni_raft_controller >/dev/null || need+=(patroni python3-pysyncobj)
 	command -v pgbouncer >/dev/null || need+=(pgbouncer)
 	PATH=$$PATH:/usr/sbin command -v haproxy >/dev/null || need+=(haproxy)
 	command -v "$${CHROMIUM:-chromium}" >/dev/null || need+=(chromium)
-	(($${#need[@]})) || exit 0
-	if [[ $$(id -u) != 0 ]] || ! command -v apt-get >/dev/null; then
-		echo "make packages: not installed: as root on Debian 12, run: apt-get install $${need[*]}" >&2
-		exit 0
+	PATH=$$PATH:/usr/sbin command -v nats-server >/dev/null || need+=(nats-server)
+	command -v npm >/dev/null || need+=(nodejs npm)
+	missing() { echo "make packages: not installed: $$1: their tests skip, or fail where CI is set" >&2; }
+	if (($${#need[@]})); then
+		if [[ $$(id -u) != 0 ]] || ! command -v apt-get >/dev/null; then
+			echo "make packages: not installed: as root on Debian 12, run: apt-get install $${need[*]}" >&2
+		else
+			tools/apt-install.sh "$${need[@]}" || missing "$${need[*]}"
+		fi
 	fi
-	tools/apt-install.sh "$${need[@]}" ||
-		echo "make packages: not installed: $${need[*]}: their tests skip, or fail where CI is set" >&2
+	npm install --silent --ignore-scripts --no-audit --prefix examples/subscriber-js || missing "NATS' JavaScript packages"
 
 .PHONY: test-unit
 test-unit: ## Run the tests that need no server, and install nothing: PKG=./planner/... for some
@@ -277,6 +282,10 @@ bench-writers: build postgres ## Measure clients on all nodes, without agents an
 .PHONY: bench-ddl
 bench-ddl: build postgres ## Time migrations beside writers on all nodes: ARGS="-runs 1" for a quick look
 	$(BENCH)/ddl $(ARGS)
+
+.PHONY: bench-subscribers
+bench-subscribers: build postgres ## Kill the node of the subscribers in examples/, and time node.failed: ARGS="-runs 1" for a quick look
+	$(BENCH)/subscribers $(ARGS)
 
 .PHONY: bench-verify
 bench-verify: build postgres ## Time the comparison of a table, beside pgEdge ACE if it is named: ACE=/path/to/ace

@@ -21,7 +21,7 @@ import (
 // listen reports n verified recoveries of a cluster in a ledger, each once, whatever comes
 // twice. When it is called again it goes on behind the last one that it reported.
 func listen(ctx context.Context, url, cluster string, report *ledger, n int) error {
-	nc, err := nats.Connect(url)
+	nc, err := nats.Connect(url, nats.MaxReconnects(-1), nats.PingInterval(time.Second))
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,8 @@ func listen(ctx context.Context, url, cluster string, report *ledger, n int) err
 	if err != nil {
 		return err
 	}
-	messages, err := reader.Messages()
+	// A request for messages dies with its server. So keep requests short, and go on while the others elect a leader.
+	messages, err := reader.Messages(jetstream.PullExpiry(time.Second), jetstream.WithMessagesErrOnMissingHeartbeat(false))
 	if err != nil {
 		return err
 	}

@@ -39,6 +39,13 @@ func runServerProcess(options string) {
 // startProcess starts server i of m as a process and returns a function that kills it.
 func startProcess(t *testing.T, m *mesh, i int) (kill func()) {
 	t.Helper()
+	_, kill = spawn(t, m, i)
+	return kill
+}
+
+// spawn is startProcess for a test that sends other signals.
+func spawn(t *testing.T, m *mesh, i int) (_ *os.Process, kill func()) {
+	t.Helper()
 	o := m.opts[i]
 	o.Log = nil
 	raw, err := json.Marshal(o)
@@ -60,7 +67,7 @@ func startProcess(t *testing.T, m *mesh, i int) (kill func()) {
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil || line != "started\n" {
 		t.Fatalf("the server writes %q, %v", line, err)
 	}
-	return kill
+	return cmd.Process, kill
 }
 
 // The stream's leader is killed: for some seconds JetStream accepts nothing. Live

@@ -69,7 +69,8 @@ func newSender(c *Client, box *outbox.Box, st *stream, retry <-chan struct{}) (*
 		client: c, box: box, stream: st, log: c.log, retry: retry,
 		unkept: make(chan outbox.Message, 64), draining: make(chan chan struct{}),
 		inbox: c.nc.NewInbox() + ".", acks: make(chan *nats.Msg, 64),
-		wait:   &backoff.ExponentialBackOff{InitialInterval: 500 * time.Millisecond, RandomizationFactor: 0.2, Multiplier: 1.5, MaxInterval: 2 * time.Second},
+		// The longest pause adds to the time that an event needs when the stream has lost its leader.
+		wait:   &backoff.ExponentialBackOff{InitialInterval: 500 * time.Millisecond, RandomizationFactor: 0.2, Multiplier: 1.5, MaxInterval: time.Second},
 		resend: time.NewTimer(time.Hour),
 	}
 	s.resend.Stop()

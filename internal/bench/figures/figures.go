@@ -84,20 +84,21 @@ func source(mark string) (string, writer) {
 		file  string
 		write writer
 	}{
-		"clients":  {"clients.json", marked(mark, Clients.FailoverTable)},
-		"quorum":   {"clients.json", marked(mark, Clients.QuorumTable)},
-		"stalls":   {"stalls.json", marked(mark, Clients.StallsTable)},
-		"verify":   {"verify.json", marked(mark, Comparisons.Table)},
-		"writers":  {"writers.json", marked(mark, Writers.Table)},
-		"idle":     {"idle.json", marked(mark, Idle.Table)},
-		"ddl":      {"ddl.json", marked(mark, Locks.Table)},
-		"rescue":   {"rescue.json", marked(mark, Replays.Table)},
-		"heal":     {"heal.json", marked(mark, Healings.Table)},
-		"detect":   {"detect.json", marked(mark, Detections.Table)},
-		"soak":     {"chaos.jsonl", rewriteSoak},
-		"mutants":  {"mutants.jsonl", rewriteMutants},
-		"graphile": {"graphile.jsonl", rewriteTrials(mark)},
-		"powerdns": {"powerdns.jsonl", rewriteTrials(mark)},
+		"clients":     {"clients.json", marked(mark, Clients.FailoverTable)},
+		"quorum":      {"clients.json", marked(mark, Clients.QuorumTable)},
+		"stalls":      {"stalls.json", marked(mark, Clients.StallsTable)},
+		"verify":      {"verify.json", marked(mark, Comparisons.Table)},
+		"writers":     {"writers.json", marked(mark, Writers.Table)},
+		"idle":        {"idle.json", marked(mark, Idle.Table)},
+		"ddl":         {"ddl.json", marked(mark, Locks.Table)},
+		"rescue":      {"rescue.json", marked(mark, Replays.Table)},
+		"heal":        {"heal.json", marked(mark, Healings.Table)},
+		"detect":      {"detect.json", marked(mark, Detections.Table)},
+		"subscribers": {"subscribers.json", marked(mark, Subscribers.Table)},
+		"soak":        {"chaos.jsonl", rewriteSoak},
+		"mutants":     {"mutants.jsonl", rewriteMutants},
+		"graphile":    {"graphile.jsonl", rewriteTrials(mark)},
+		"powerdns":    {"powerdns.jsonl", rewriteTrials(mark)},
 	}[name]
 	return known.file, known.write
 }
