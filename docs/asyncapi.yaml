@@ -171,6 +171,12 @@ channels:
       cluster: {$ref: '#/components/parameters/cluster'}
     messages:
       event: {$ref: '#/components/messages/recovery_started'}
+  recovery_ended:
+    address: healer.v1.{cluster}.recovery.ended
+    parameters:
+      cluster: {$ref: '#/components/parameters/cluster'}
+    messages:
+      event: {$ref: '#/components/messages/recovery_ended'}
   recovery_step:
     address: healer.v1.{cluster}.recovery.step
     parameters:
@@ -378,6 +384,10 @@ operations:
     action: send
     summary: 'A run of a plan has begun. A recovery that is resumed has several runs.'
     channel: {$ref: '#/channels/recovery_started'}
+  tell_recovery_ended:
+    action: send
+    summary: 'A run without another result has ended, such as the comparison after a rejoin.'
+    channel: {$ref: '#/channels/recovery_ended'}
   tell_recovery_step:
     action: send
     summary: 'A step of a plan has ended.'
@@ -850,6 +860,21 @@ components:
               type: {const: healer.v1.recovery.started}
               severity: {const: info}
               data: {$ref: ../events/schema/recovery.started.json}
+    recovery_ended:
+      name: healer.v1.recovery.ended
+      title: recovery.ended
+      contentType: application/cloudevents+json
+      headers: {$ref: '#/components/schemas/headers'}
+      correlationId: {$ref: '#/components/correlationIds/recovery'}
+      payload:
+        allOf:
+          - $ref: ../events/schema/event.json
+          - type: object
+            required: [data]
+            properties:
+              type: {const: healer.v1.recovery.ended}
+              severity: {const: info}
+              data: {$ref: ../events/schema/recovery.ended.json}
     recovery_step:
       name: healer.v1.recovery.step
       title: recovery.step

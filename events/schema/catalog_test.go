@@ -130,7 +130,7 @@ func catalog() []entry {
 			events.Started{Plan: "recovery", Node: "n3", Run: "01kc"},
 		},
 		{
-			runend.Kind, "A run has ended without one of the other results, such as the comparison after a rejoin.", "recovery, run",
+			runend.Kind, "A run without another result has ended, such as the comparison after a rejoin.", "recovery, run",
 			runend.Ended{Plan: "rejoin", Node: "n3", Run: "01kc", State: "done", DurationMS: 310},
 		},
 		{

@@ -45,7 +45,6 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	}
 	agents := bench.Agents(*program)
 	agents.Name = clusterName
-	agents.Settings += "detection: {flap_after: 1000}\n" // nodes that are killed again and again must not be held down
 	c, err := localcluster.Start(ctx, localpg.Options{Durable: true, Schema: []string{"create table item (id int primary key)"}}, agents)
 	if err != nil {
 		return err
