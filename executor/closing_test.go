@@ -52,13 +52,11 @@ func TestEventsOfARunWithOneStep(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				var got kindsInOrder
-				exec, err := executor.New(executor.Config{
-					Agent: "n1", Replanner: newMesh(1, 1, 1), Publisher: &got, Handlers: map[planner.StepKind]executor.Handler{c.step: returns{err: c.err}},
+				b := newBench(t, newMesh(1, 1, 1), &bus{}, "n1", func(cfg *executor.Config) {
+					cfg.Publisher = &got
+					cfg.Handlers[c.step] = returns{err: c.err}
 				})
-				if err != nil {
-					t.Fatal(err)
-				}
-				exec.Run(t.Context(), planner.Plan{
+				b.exec.Run(t.Context(), planner.Plan{
 					ID: "p", Kind: c.plan, Cluster: "app", Node: "n2", Fenced: true, Links: c.links, Steps: []planner.Step{{ID: "s", Kind: c.step, Node: "n2"}},
 				})
 				if d := cmp.Diff(c.want, []events.Kind(got)); d != "" {
