@@ -19,11 +19,12 @@ import (
 // returns is a step that is never done beforehand, and ends with an error or none.
 type returns struct {
 	doesNothing
-	err error
+	conflicts int64
+	err       error
 }
 
 func (r returns) Apply(context.Context, planner.Plan, planner.Step) (executor.Result, error) {
-	return executor.Result{}, r.err
+	return executor.Result{Figures: map[string]int64{executor.FigureConflicts: r.conflicts}}, r.err
 }
 
 // Each run that is published as started is closed, and a link that has not stopped is not healed by a run that did nothing.
@@ -38,15 +39,16 @@ func TestEventsOfARunWithOneStep(t *testing.T) {
 		plan  planner.Kind
 		step  planner.StepKind
 		links topology.Flows
-		err   error
+		does  returns
 		want  []events.Kind
 	}{
-		"comparison":                 {planner.Rejoin, planner.StepCompare, nil, nil, append(begun, runend.Kind)},
-		"stalled link":               {planner.Link, planner.StepSettle, stalled, nil, append(begun, events.LinkHealed)},
-		"stalled, healed by another": {planner.Link, planner.StepSettle, stalled, runend.ErrAlready, []events.Kind{events.RecoveryPlanned, events.RecoveryStep}},
-		"taken over by a rejoin":     {planner.Link, planner.StepSettle, taken, busy, nil},
-		"handed back by a rejoin":    {planner.Link, planner.StepSettle, taken, runend.ErrAlready, nil},
-		"abandoned by a killed run":  {planner.Link, planner.StepSettle, taken, nil, append(begun, events.LinkHealed)},
+		"comparison":                 {planner.Rejoin, planner.StepCompare, nil, returns{}, append(begun, runend.Kind)},
+		"stalled link":               {planner.Link, planner.StepSettle, stalled, returns{}, append(begun, events.LinkHealed)},
+		"stalled, healed by another": {planner.Link, planner.StepSettle, stalled, returns{err: runend.ErrAlready}, []events.Kind{events.RecoveryPlanned, events.RecoveryStep}},
+		"taken over by a rejoin":     {planner.Link, planner.StepSettle, taken, returns{err: busy}, nil},
+		"handed back by a rejoin":    {planner.Link, planner.StepSettle, taken, returns{err: runend.ErrAlready}, nil},
+		"finished for a rejoin":      {planner.Link, planner.StepSettle, taken, returns{}, append(begun, runend.Kind)},
+		"finished with a duplicate":  {planner.Link, planner.StepSettle, taken, returns{conflicts: 1}, append(begun, events.LinkHealed)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -54,7 +56,7 @@ func TestEventsOfARunWithOneStep(t *testing.T) {
 				var got kindsInOrder
 				b := newBench(t, newMesh(1, 1, 1), &bus{}, "n1", func(cfg *executor.Config) {
 					cfg.Publisher = &got
-					cfg.Handlers[c.step] = returns{err: c.err}
+					cfg.Handlers[c.step] = c.does
 				})
 				b.exec.Run(t.Context(), planner.Plan{
 					ID: "p", Kind: c.plan, Cluster: "app", Node: "n2", Fenced: true, Links: c.links, Steps: []planner.Step{{ID: "s", Kind: c.step, Node: "n2"}},

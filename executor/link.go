@@ -8,16 +8,22 @@ import (
 	"healer/topology"
 )
 
-// tentative reports whether the run may still turn out to be needless, and is therefore not published yet. That holds for links
-// that nobody has seen to stop, but that are taken over: usually the run that took them, such as a rejoin, is still at work.
-func (r *run) tentative() bool {
-	links := r.initial.Links
-	stopped := slices.ContainsFunc(links, func(f topology.Flow) bool { return !f.Since.IsZero() })
-	return r.initial.Kind == planner.Link && len(links) > 0 && !stopped && !r.started.Load()
+// onlyTakenOver reports whether a plan is for links that were not seen to stop, but that another run has taken over. Usually that
+// is a rejoin which is still at work.
+func onlyTakenOver(p planner.Plan) bool {
+	stopped := slices.ContainsFunc(p.Links, func(f topology.Flow) bool { return !f.Since.IsZero() })
+	return p.Kind == planner.Link && len(p.Links) > 0 && !stopped
 }
 
-// announceHealed publishes link.healed, unless another run had done all of the work.
+// tentative reports whether the run may still turn out to be needless, and is therefore not published yet.
+func (r *run) tentative() bool { return onlyTakenOver(r.initial) && !r.started.Load() }
+
+// announceHealed publishes link.healed, unless another run had done all of the work, or this one has only delivered the
+// backlog of a link that was not stopped.
 func (r *run) announceHealed(o Outcome) {
+	if onlyTakenOver(o.Plan) && sum(o.Steps, FigureConflicts)+sum(o.Steps, FigureRepaired) == 0 {
+		return
+	}
 	for _, s := range o.Steps {
 		if s.State != StepDone {
 			continue

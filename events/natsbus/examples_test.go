@@ -2,6 +2,7 @@ package natsbus
 
 import (
 	"bufio"
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 
 	"healer/events"
 	"healer/events/eventstest"
+	"healer/internal/file/tlsfile"
 	"healer/internal/lab/localpg/pgtest"
 )
 
@@ -41,14 +43,14 @@ func jsExample(t *testing.T) []string {
 
 // runExample starts a subscriber with the readers' token, connected to the first server. printed returns the ids that it has
 // printed.
-func runExample(t *testing.T, m *mesh, command []string, token string) (printed func() []string) {
+func runExample(t *testing.T, m *mesh, command []string, token, ca string) (printed func() []string) {
 	t.Helper()
 	var urls []string
 	for _, o := range m.opts {
-		urls = append(urls, "nats://"+o.Client)
+		urls = append(urls, "tls://"+o.Client)
 	}
 	cmd := exec.CommandContext(t.Context(), command[0], append(command[1:], events.Stream("app"), "example")...)
-	cmd.Env = append(os.Environ(), "NATS_URL="+strings.Join(urls, ","), "NATS_TOKEN="+token, "NATS_CA=")
+	cmd.Env = append(os.Environ(), "NATS_URL="+strings.Join(urls, ","), "NATS_TOKEN="+token, "NATS_CA="+ca)
 	cmd.Stderr = t.Output()
 	out, err := cmd.StdoutPipe()
 	check(t, err)
@@ -104,8 +106,14 @@ func TestExamplesSurviveTheLossOfTheirNode(t *testing.T) {
 
 func survives(t *testing.T, command []string, signal syscall.Signal) {
 	token, look := secretIn(t, "secret"), secretIn(t, "look")
-	m := withAuth(t, 3, func(int) Authentication { return Authentication{TokenFile: token, ReaderTokenFile: look} })
-	victim, _ := spawn(t, m, 0)
+	ca, cert, key := certificates(t) // for an IP address, and no name
+	files := tlsfile.Files{Cert: cert, Key: key, CA: ca}
+	source, err := tlsfile.Open(files)
+	check(t, err)
+	encoded, err := json.Marshal(files)
+	check(t, err)
+	m := withAuth(t, 3, func(int) Authentication { return Authentication{TokenFile: token, ReaderTokenFile: look, TLS: source} })
+	victim, _ := spawn(t, m, 0, serverFiles+"="+string(encoded))
 	check(t, m.start(1))
 	check(t, m.start(2))
 	o := busOptions(t, m, 1, "app")
@@ -115,7 +123,7 @@ func survives(t *testing.T, command []string, signal syscall.Signal) {
 	all := eventstest.MakeN(t, "app", events.RecoveryStep, 20)
 	publish(t, agent, all[:5]...)
 	drained(t, agent)
-	printed := runExample(t, m, command, "look")
+	printed := runExample(t, m, command, "look", ca)
 	until(t, "the first events are printed", func() bool { return len(printed()) >= 5 })
 
 	stream := events.Stream("app")

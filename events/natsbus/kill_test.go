@@ -14,6 +14,7 @@ import (
 
 	"healer/events"
 	"healer/events/eventstest"
+	"healer/internal/file/tlsfile"
 	"healer/internal/lab/localpg/pgtest"
 )
 
@@ -21,10 +22,20 @@ import (
 // ServerOptions as JSON.
 const serverProcess = "HEALER_TEST_SERVER"
 
+// serverFiles may have its tlsfile.Files as JSON.
+const serverFiles = "HEALER_TEST_SERVER_TLS"
+
 // runServerProcess is the test binary run as a NATS server.
 func runServerProcess(options string) {
 	var o ServerOptions
 	err := json.Unmarshal([]byte(options), &o)
+	if text := os.Getenv(serverFiles); text != "" && err == nil {
+		var files tlsfile.Files
+		err = json.Unmarshal([]byte(text), &files)
+		if err == nil {
+			o.Doors.TLS, err = tlsfile.Open(files)
+		}
+	}
 	if err == nil {
 		_, err = StartServer(context.Background(), o)
 	}
@@ -43,15 +54,15 @@ func startProcess(t *testing.T, m *mesh, i int) (kill func()) {
 	return kill
 }
 
-// spawn is startProcess for a test that sends other signals.
-func spawn(t *testing.T, m *mesh, i int) (_ *os.Process, kill func()) {
+// spawn is startProcess for a test that sends other signals, or adds to the environment.
+func spawn(t *testing.T, m *mesh, i int, env ...string) (_ *os.Process, kill func()) {
 	t.Helper()
 	o := m.opts[i]
-	o.Log = nil
+	o.Log, o.Doors.TLS = nil, nil
 	raw, err := json.Marshal(o)
 	check(t, err)
 	cmd := exec.CommandContext(t.Context(), os.Args[0])
-	cmd.Env = append(os.Environ(), serverProcess+"="+string(raw))
+	cmd.Env = slices.Concat(os.Environ(), env, []string{serverProcess + "=" + string(raw)})
 	out, err := cmd.StdoutPipe()
 	check(t, err)
 	check(t, cmd.Start())

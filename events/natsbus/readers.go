@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -23,6 +24,8 @@ const (
 	// ownConsumer begins the names of the agents' temporary consumers. The rest is random, and readers cannot list
 	// consumers. That keeps them from pulling, which no permission could: a wildcard cannot match a part of a name.
 	ownConsumer = ownInbox + "-"
+	// vettedTimeout bounds a request that is passed on for a reader. The official clients give up sooner, after 5 s.
+	vettedTimeout = 15 * time.Second
 	// codeBadRequest is JetStream's JSBadRequestErr.
 	codeBadRequest = 10003
 )
@@ -118,7 +121,7 @@ func (a *authenticator) passOn(conn *nats.Conn, operation string, request []byte
 			Type: server.JSApiConsumerCreateResponseType, Error: &server.ApiError{Code: http.StatusBadRequest, ErrCode: codeBadRequest, Description: err.Error()},
 		})
 	}
-	answer, err := conn.Request(consumerAPI+operation, request, apiTimeout)
+	answer, err := conn.Request(consumerAPI+operation, request, vettedTimeout)
 	if err != nil {
 		return nil, err
 	}

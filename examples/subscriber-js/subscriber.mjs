@@ -6,6 +6,7 @@
 //   export NATS_CA=secrets/ca.pem NATS_TOKEN=$(cat secrets/nats.reader)
 //   node examples/subscriber-js/subscriber.mjs HEALER_APP printer
 import { setTimeout as sleep } from "node:timers/promises";
+import { checkServerIdentity } from "node:tls";
 import { AckPolicy, jetstreamManager } from "@nats-io/jetstream";
 import { connect, nanos } from "@nats-io/transport-node";
 
@@ -16,11 +17,19 @@ if (!name || !NATS_URL) {
   process.exit(2);
 }
 
+const servers = NATS_URL.split(",");
+
+// The client takes a server with an IP address for "localhost". Accept a certificate for any of the named hosts instead.
+function checkNamedHosts(_, certificate) {
+  const errors = servers.map((url) => checkServerIdentity(new URL(url).hostname.replace(/[[\]]/g, ""), certificate));
+  return errors.includes(undefined) ? undefined : errors[0];
+}
+
 const conn = await connect({
-  servers: NATS_URL.split(","),
+  servers,
   noRandomize: true,
   token: NATS_TOKEN || undefined,
-  tls: NATS_CA ? { caFile: NATS_CA } : undefined,
+  tls: NATS_CA ? { caFile: NATS_CA, checkServerIdentity: checkNamedHosts } : undefined,
   maxReconnectAttempts: -1,
   reconnectTimeWait: 250,
   // A host that vanishes closes no connection. Only pings and timeouts show that it is gone.

@@ -17,6 +17,7 @@ import (
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
+	"healer/internal/rules/runend"
 )
 
 // crashStory is what `healer events tail` tells of a node that crashes and returns. n3 lacks two of its transactions, and a third
@@ -81,7 +82,7 @@ func TestStoryOfACrash(t *testing.T) {
 				all = append(all, e)
 				return nil
 			})
-			if !slices.ContainsFunc(all, func(e events.Event) bool { return e.Kind() == kind }) {
+			if !slices.ContainsFunc(all, func(e events.Event) bool { return e.Kind() == kind && e.Subject == "n1" }) {
 				return errors.Join(err, errors.New("it is not in the stream"))
 			}
 			return err
@@ -101,15 +102,18 @@ func TestStoryOfACrash(t *testing.T) {
 	lab.Mesh.Link("n1", "n3").Sever()
 	await(events.RecoveryVerified)
 	lab.Must(lab.Mesh.Heal(), c.StartNode(t.Context(), "n1"))
-	await("recovery.ended")
+	await(runend.Kind)
 	lab.Eventually("the cluster is healthy again", settled)
-	await("recovery.ended")
+	await(runend.Kind)
 
 	story := all[before:]
 	slices.SortStableFunc(story, func(a, b events.Event) int { return a.Time.Compare(b.Time) })
 	var got strings.Builder
 	for _, e := range story {
-		if e.Kind() != events.SlotCreated && e.Kind() != events.PrimaryChanged { // these belong to the start
+		ofTheStart := e.Kind() == events.SlotCreated || e.Kind() == events.PrimaryChanged
+		// If another agent gets the lock first, it delivers n1's last transaction in a run of its own.
+		helps := e.Subject != "n1" && slices.Contains([]events.Kind{events.RecoveryPlanned, events.RecoveryStarted, runend.Kind}, e.Kind())
+		if !ofTheStart && !helps {
 			got.WriteString(told(e))
 		}
 	}

@@ -138,7 +138,8 @@ func (s *attempt) healedSince(ctx context.Context, p engine.Pair) bool {
 		return false
 	}
 	sub, _ := n.From(p.From)
-	return sub.Enabled && !sub.TakenOver() && f.Cause.LSN < sub.Progress
+	onlyTakenOver := f.Since.IsZero() && f.Cause.LSN == 0 // there is no duplicate to get past
+	return sub.Enabled && !sub.TakenOver() && (onlyTakenOver || f.Cause.LSN < sub.Progress)
 }
 
 // transient reports whether another attempt can continue after err.
