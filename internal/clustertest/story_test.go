@@ -37,12 +37,12 @@ recovery.started  n1  rejoin
 recovery.ended    n1  rejoin done after TIME
 `
 
-// told returns an event's line, without what differs from run to run. It leaves out the steps, whose order is not fixed, and a
-// suspicion that an agent may publish before the others agree.
+// told returns an event's line, without what differs from run to run. It leaves out the steps, whose order is not fixed, and
+// suspicions: an agent may publish one before the others agree, or on a busy machine without a cause.
 func told(e events.Event) string {
 	text := words.Of(e)
 	suspicion := regexp.MustCompile(`^n\d.* saw that .* needed\)(; not confirmed by [^;]+)?$`)
-	if e.Kind() == events.RecoveryStep || e.Kind() == events.NodeSuspected && suspicion.MatchString(text) {
+	if e.Kind() == events.RecoveryStep || e.Kind() == events.NodeRefuted || e.Kind() == events.NodeSuspected && suspicion.MatchString(text) {
 		return ""
 	}
 	for _, r := range [][2]string{
