@@ -260,6 +260,7 @@ linters:
       - {linters: [depguard], text: keeps a pool, path: '^postgres/\w+\.go'}
       - {linters: [depguard], text: speak logical replication, path: ^(postgres|internal/data/server/wal)/}
       - {linters: [depguard], text: speaks NATS, path: ^(events/natsbus|examples)/}
+      - {linters: [forbidigo], path: ^examples/} # whole programs in one short file
       - {linters: [depguard], text: uses memberlist, path: ^(detector/gossip|internal/bench/detect)/}
       - {linters: [depguard], text: use log/slog, path: ^detector/gossip/} # memberlist wants a log.Logger
       - {linters: [depguard], text: only commands, path: ^(cmd|internal/command)/}
