@@ -92,6 +92,12 @@ func losesNothing(r rig) {
 	r.back("n1")
 	r.wantLacks(1, "")
 	r.wantLacks(1, "", "n3")
+	// Until a worker of Spock 5 has applied something, it records its progress with its own clock's time. After a
+	// promotion that counts as a lost transaction, because nothing tells the two apart.
+	r.Exec("n1", "INSERT INTO kv VALUES (8, 'n1')")
+	for _, n := range []string{"n2", "n3"} {
+		r.within(n+" has a row of n1's new life", func() bool { return pgtest.Value[bool](r.Lab, n, "SELECT count(*) = 1 FROM kv WHERE k = 8") })
+	}
 	r.Must(r.Mesh.Node("n1").ForkTimeline(ctx))
 	r.Exec("n1", "INSERT INTO kv VALUES (3, 'n1')")
 	r.wantLacks(1, "")
