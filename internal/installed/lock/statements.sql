@@ -190,6 +190,15 @@ BEGIN
 	FROM (SELECT rel UNION SELECT healer_ddl.contended(attempt, role)) t(id) WHERE healer_ddl.has_other_writers(id);
 END $$;
 
+-- Locks a table that the transaction has read and now truncates, as when it moves the rows. Any that were in flight
+-- would be missing from its copy, and yet be removed. PostgreSQL has already let the client lock the table here.
+CREATE OR REPLACE FUNCTION healer_ddl.lock_before_truncate(rel oid) RETURNS void LANGUAGE sql AS $$
+	SELECT healer_ddl.protect(jsonb_build_object(rel, 'exclusive'), pg_get_userbyid(relowner)) FROM pg_class
+	WHERE oid = rel AND CASE WHEN healer_ddl.takes_locks(healer_ddl.outer_role()) AND healer_ddl.depth() = 0
+		THEN healer_ddl.has_other_writers(rel) AND EXISTS (SELECT FROM pg_locks
+			WHERE pid = pg_backend_pid() AND relation = rel AND mode IN ('AccessShareLock', 'RowShareLock')) END
+$$;
+
 -- Leaves what lock_before_write() needs, in a sequence, which the rollback spares.
 CREATE OR REPLACE FUNCTION healer_ddl.note_failed_write() RETURNS void LANGUAGE sql AS $$
 	SELECT setval('healer_ddl.failed_write', hash::bigint << 32 | coalesce(healer_ddl.noted('attempt')::bigint, 0))

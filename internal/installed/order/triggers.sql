@@ -70,7 +70,10 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.order_statement() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-	IF pg_sequence_last_value('healer_ddl.asked') = 1 THEN
+	IF TG_OP = 'TRUNCATE' THEN
+		PERFORM healer_ddl.lock_before_truncate(TG_RELID);
+		RETURN NULL;
+	ELSIF pg_sequence_last_value('healer_ddl.asked') = 1 THEN
 		PERFORM healer_ddl.come_after(NULL);
 	END IF;
 	IF coalesce(nullif(current_setting('healer_ddl.write', true), ''),
@@ -103,7 +106,7 @@ BEGIN
 	-- One of release 0.7, or one that somebody has disabled or renamed, gets a suffix, so that it is replaced.
 	present := ARRAY(
 		SELECT proname || CASE WHEN tgname = '_healer_' || proname
-			AND (tgtype & 2 = 0 OR proname = 'order_statement')
+			AND CASE proname WHEN 'order_statement' THEN tgtype & 32 > 0 ELSE tgtype & 2 = 0 END
 			AND tgenabled = CASE proname WHEN 'note_deletion' THEN 'R' ELSE 'O' END THEN '' ELSE ' altered' END
 		FROM pg_trigger, LATERAL (SELECT proname, pronamespace FROM pg_proc WHERE oid = tgfoid OFFSET 0) p
 		WHERE tgrelid = rel AND pronamespace = 'healer_ddl'::regnamespace AND proname ~ '^(order_|note_deletion)'
@@ -149,7 +152,7 @@ BEGIN
 	FOR name IN SELECT unnest(t.wanted) EXCEPT SELECT unnest(t.present) LOOP
 		EXECUTE format('CREATE TRIGGER _healer_%1$s ' || CASE name
 			WHEN 'order_insert' THEN 'AFTER INSERT ON %2$s'
-			WHEN 'order_statement' THEN 'BEFORE UPDATE OR DELETE ON %2$s'
+			WHEN 'order_statement' THEN 'BEFORE UPDATE OR DELETE OR TRUNCATE ON %2$s'
 			WHEN 'note_deletion' THEN 'AFTER DELETE ON %2$s FOR EACH ROW'
 			ELSE 'AFTER UPDATE OR DELETE ON %2$s FOR EACH ROW WHEN (healer_ddl.lacks_record(OLD.xmin))'
 			END || ' EXECUTE FUNCTION healer_ddl.%1$s()', name, rel);

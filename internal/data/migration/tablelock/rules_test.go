@@ -67,6 +67,36 @@ func TestSessionLocksWhatItWrites(t *testing.T) {
 	m.fails("healer.lock_writes is 'always', but must be on or off", "SET healer.lock_writes = always", convert)
 }
 
+func TestRowsThatAreMovedAndTruncatedAreAllOfThem(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	const (
+		move = "INSERT INTO other SELECT id + 100 FROM item"
+		ids  = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM "
+	)
+	m := l.client("n1").must("BEGIN", "LOCK item", move)
+	l.client("n2").must("INSERT INTO item VALUES (4)")
+	m.fails("40P01", "TRUNCATE item")
+	l.becomes(ids+"item", "1 2 3 4")
+	l.becomes(leftOver, "0")
+
+	l.Log("a row that comes later waits, and stays")
+	m.must("BEGIN", "LOCK item", move, "TRUNCATE item")
+	late := l.client("n2").start("INSERT INTO item VALUES (5)")
+	l.becomes(waiters, "1", "n2")
+	m.must("COMMIT")
+	l.Must(<-late)
+	l.becomes(ids+"item", "5")
+	l.becomes(ids+"other", "1 2 3 101 102 103 104")
+	l.becomes(leftOver, "0")
+	l.becomes(applyErrors, "0")
+
+	l.Log("a TRUNCATE by itself needs no other node")
+	l.Mesh.Link("n2", "n1").Cut()
+	m.must("SET lock_timeout = '1s'", "TRUNCATE item")
+}
+
 func TestClientOfTheOriginGivesWayInADeadlock(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
