@@ -16,6 +16,7 @@ func TestVersionRisesWithTheCode(t *testing.T) {
 		4: "b4bf884faf4d",
 		5: "514cdea5bbb4",
 		6: "935c89d71ed2",
+		7: "6e9822a84351",
 	}
 	digest := fmt.Sprintf("%.6x", sha256.Sum256([]byte(bare(template()))))
 	if digests[Version] != digest {
