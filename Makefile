@@ -291,6 +291,10 @@ bench-subscribers: build postgres ## Kill the node of the subscribers in example
 bench-verify: build postgres ## Time the comparison of a table, beside pgEdge ACE if it is named: ACE=/path/to/ace
 	$(BENCH)/verify -ace "$(ACE)" $(ARGS)
 
+.PHONY: picture
+picture: build postgres ## Take the README's picture of the console during a real recovery (needs Chromium)
+	$(call go,run) -tags console ./internal/bench/picture
+
 # With the flags of make build, so that the packages are compiled already.
 .PHONY: lint
 lint: ## Check style, mistakes, and which package may import which
