@@ -91,7 +91,7 @@ func (l *backlogPass) pass(ctx context.Context, stream *wal.Stream, gap Gap, rep
 	if gap.Migrated {
 		l.reshaper = &reshaper{
 			source: wal.NewCatalog(stream, gap.Books.Conn), conn: gap.Books.Conn,
-			postponed: map[string]int{}, unused: map[string]db.Rows{},
+			postponed: map[string]int{}, unused: map[string]db.Rows{}, common: map[string][][]byte{},
 		}
 	}
 	err = l.read(ctx, wal.NewReader(stream), l.take)

@@ -67,6 +67,9 @@ func rowID(b *apply.Table, row wal.Tuple) string {
 // none. A volatile fill has given each such row its own values. Those that the target lacks are then used once each.
 func (l *backlogPass) readFilled(ctx context.Context, b *apply.Table, row wal.Tuple, filled []int) ([][]byte, error) {
 	r, id := l.reshaper, rowID(b, row)
+	if values, known := r.common[id]; known {
+		return values, nil
+	}
 	unused, known := r.unused[id]
 	if !known {
 		query := filledQuery(b, row, filled)
@@ -74,7 +77,12 @@ func (l *backlogPass) readFilled(ctx context.Context, b *apply.Table, row wal.Tu
 		if err != nil || len(all) == 0 {
 			return nil, err
 		}
-		if !slices.ContainsFunc(all, func(values [][]byte) bool { return schema.Digest(values) != schema.Digest(all[0]) }) {
+		if len(all) == 1 {
+			return all[0], nil
+		}
+		first := schema.Digest(all[0])
+		if !slices.ContainsFunc(all, func(values [][]byte) bool { return schema.Digest(values) != first }) {
+			r.common[id] = all[0]
 			return all[0], nil
 		}
 		unused, err = l.lacking(ctx, query, all)

@@ -25,6 +25,8 @@ type reshaper struct {
 	postponed map[string]int
 	// unused has, for equal rows without a key, the filled values that have yet to reach the target; see readFilled.
 	unused map[string]db.Rows
+	// common has the filled values of equal rows that all got the same, so that they are not read again for each.
+	common map[string][][]byte
 }
 
 // Dropping names a table that is about to be dropped or, if Column is set, one of its columns.
