@@ -71,16 +71,17 @@ func AwaitProviders(ctx context.Context, limit time.Duration, observe func(conte
 // Observe reads all nodes until the provider of every subscription is known, for at most providersWithin.
 // Lost nodes are not contacted.
 func (m *Mesh) Observe(ctx context.Context, lost ...string) topology.Observation {
-	once := func(ctx context.Context) topology.Observation { return m.engine.ObserveAll(ctx, lost...) }
-	return AwaitProviders(ctx, providersWithin, once, topology.Observation.ProvidersKnown)
+	return AwaitProviders(ctx, providersWithin, m.observer(lost...), topology.Observation.ProvidersKnown)
 }
 
-func (m *Mesh) observeOnce(ctx context.Context) topology.Observation { return m.engine.ObserveAll(ctx) }
+func (m *Mesh) observer(lost ...string) func(context.Context) topology.Observation {
+	return func(ctx context.Context) topology.Observation { return m.engine.ObserveAll(ctx, lost...) }
+}
 
 // Among returns the Group of the given nodes, after waiting up to providersWithin until the providers of their subscriptions are
 // known. If a node cannot be read, it returns an error together with a valid Group.
 func (m *Mesh) Among(ctx context.Context, nodes ...string) (*Group, error) {
-	seen := AwaitProviders(ctx, providersWithin, m.observeOnce, func(seen topology.Observation) bool {
+	seen := AwaitProviders(ctx, providersWithin, m.observer(), func(seen topology.Observation) bool {
 		g := m.Group(seen, nodes...)
 		return g.Unreachable() != nil || !slices.ContainsFunc(g.Nodes, func(n topology.NodeState) bool { return !n.ProvidersKnown() })
 	})

@@ -107,12 +107,12 @@ func (s *step) whyNoneWritable() (why, remedy string) {
 	}
 	last := s.View.Served.Node
 	if slices.Contains(s.World.Lost(), last) && HealingHeldUp(s.World.Orders) == "" {
-		if unread := s.unreadConfirmers([]string{last}); unread != "" {
+		if wait := s.awaited([]string{last}); wait.Why != "" {
 			other := "those of these nodes that are down"
-			if strings.HasPrefix(unread, quorum.AwaitsRebuild) {
+			if wait.Rebuild {
 				other = "wait for the rebuild"
 			}
-			return none + ", and " + unread, "start " + last + ", or " + other + "; " +
+			return none + ", and " + wait.Why, "start " + last + ", or " + other + "; " +
 				"to continue without them: docs/start/quorum.md#go-on-without-a-quorum"
 		}
 	}

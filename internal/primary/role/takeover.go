@@ -141,21 +141,23 @@ func (s *step) predecessorsFenced(since time.Time) string {
 func (s *step) confirmersRead(time.Time) string { return s.unreadConfirmers(s.tenure.lost) }
 
 // unreadConfirmers says which nodes may be the only ones with a commit that a lost node has acknowledged; empty if there are none.
-func (s *step) unreadConfirmers(lost []string) string {
+func (s *step) unreadConfirmers(lost []string) string { return s.awaited(lost).Why }
+
+func (s *step) awaited(lost []string) quorum.Wait {
 	obs := s.World.Observation
 	if s.Policy.Quorum && len(lost) > 0 {
 		obs = quorum.AllWidened(obs)
 	}
 	for _, old := range lost {
-		why := quorum.Awaited(s.World.Memory[old].Quorum, old, obs)
-		if why == "" && s.Policy.Quorum && s.own.Reachable && old != s.node {
-			why = quorum.Awaited(quorum.Majority(s.own, old, obs), old, obs)
+		wait := quorum.Awaited(s.World.Memory[old].Quorum, old, obs)
+		if wait.Why == "" && s.Policy.Quorum && s.own.Reachable && old != s.node {
+			wait = quorum.Awaited(quorum.Majority(s.own, old, obs), old, obs)
 		}
-		if why != "" {
-			return why
+		if wait.Why != "" {
+			return wait
 		}
 	}
-	return ""
+	return quorum.Wait{}
 }
 
 func (s *step) hasLostTransactions(time.Time) string { return s.tenure.lack.Why }

@@ -185,13 +185,18 @@ func Received(q topology.Quorum, lost string, obs topology.Observation) bool {
 	return q.Needed > 0 && !q.Waived && caughtUp(q, lost, obs) && len(Unread(q, lost, obs)) == 0
 }
 
-// AwaitsRebuild begins the answer of Awaited if nothing but the end of a rebuild is missing.
-const AwaitsRebuild = "the rebuild of "
+// Wait is what the successor of a lost node must wait for.
+type Wait struct {
+	// Why is empty if there is nothing.
+	Why string
+	// Rebuild is set if nothing but the end of a rebuild is missing.
+	Rebuild bool
+}
 
-// Awaited describes the nodes that the successor of a lost node must wait for; empty if there are none. last is the lost node's
+// Awaited describes the nodes that the successor of a lost node must wait for. last is the lost node's
 // quorum when it was last seen. The setting may have changed since, so each survivor's quorum is also checked as if it were the
 // lost node's.
-func Awaited(last topology.Quorum, lost string, obs topology.Observation) string {
+func Awaited(last topology.Quorum, lost string, obs topology.Observation) Wait {
 	candidates := []topology.Quorum{last}
 	for _, n := range obs.Nodes {
 		if q := Of(n, obs); n.Name != lost && slices.Contains(q.Members, lost) {
@@ -203,14 +208,15 @@ func Awaited(last topology.Quorum, lost string, obs topology.Observation) string
 		if unread := Unread(q, lost, obs); len(unread) > 0 {
 			slices.Sort(unread)
 			if !slices.ContainsFunc(unread, func(name string) bool { return !obs.Barred(name, topology.BarRebuild) }) {
-				return AwaitsRebuild + strings.Join(unread, ", ") + " must end first, because a successor of " + lost + " needs a majority"
+				why := fmt.Sprintf("the rebuild of %s must end first, because a successor of %s needs a majority", strings.Join(unread, ", "), lost)
+				return Wait{Why: why, Rebuild: true}
 			}
-			return fmt.Sprintf("commits that %s acknowledged may exist only on %s; "+
+			return Wait{Why: fmt.Sprintf("commits that %s acknowledged may exist only on %s; "+
 				"Healer must first reach %d of those nodes and disable the subscription to %[1]s there%[4]s",
-				lost, strings.Join(unread, ", "), max(len(unread)-q.Needed+1, 1), unapplied(unread, lost, obs))
+				lost, strings.Join(unread, ", "), max(len(unread)-q.Needed+1, 1), unapplied(unread, lost, obs))}
 		}
 	}
-	return ""
+	return Wait{}
 }
 
 // Lacking explains why a node's commits are waiting for confirmation; empty if they are not. A restarting apply worker, or a link

@@ -111,7 +111,7 @@ func TestSuccessorWaitsExactlyWhileACommitMayBeUnread(t *testing.T) {
 				for confirmed := range uint(1) << (nodes - 1) {
 					missed = missed || bits.OnesCount(confirmed) == needed && confirmed&fenced == 0
 				}
-				if why := quorum.Awaited(last, "n1", obs); (why != "") != missed || quorum.Kept(last, "n1", obs) == missed {
+				if why := quorum.Awaited(last, "n1", obs).Why; (why != "") != missed || quorum.Kept(last, "n1", obs) == missed {
 					t.Errorf("%d of %d nodes confirm, %b are fenced: %q", needed, nodes, fenced, why)
 				}
 			}
@@ -125,7 +125,7 @@ func TestSurvivorsSettingIsAssumedOfTheLostNode(t *testing.T) {
 	lose(obs, 0)
 	lose(obs, 1)
 	fence(obs, 2)
-	if why := quorum.Awaited(topology.Quorum{}, "n1", obs); !strings.Contains(why, "may exist only on n2") {
+	if why := quorum.Awaited(topology.Quorum{}, "n1", obs).Why; !strings.Contains(why, "may exist only on n2") {
 		t.Errorf("it waits for %q", why)
 	}
 	if quorum.Kept(topology.Quorum{}, "n1", obs) {
@@ -163,7 +163,7 @@ func TestAgentWithoutMemoryWaitsForAStore(t *testing.T) {
 		fence(obs, 1)
 		fence(obs, 2)
 		obs.Nodes[2].Subscriptions[0].Stores = []string{"lost"}
-		if why := quorum.Awaited(topology.Quorum{}, "n1", quorum.AllWidened(obs)); !strings.Contains(why, "the agent of n3 must apply the commits that it has stored") {
+		if why := quorum.Awaited(topology.Quorum{}, "n1", quorum.AllWidened(obs)).Why; !strings.Contains(why, "the agent of n3 must apply the commits that it has stored") {
 			t.Errorf("with %s it waits for %q", setting, why)
 		}
 	}
