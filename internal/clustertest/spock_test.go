@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -99,9 +101,15 @@ func TestSpockGoesOnBehindTheGap(t *testing.T) {
 	c.equal("n1", "n2", "n3")
 }
 
-// newRepeating starts a mesh in which n2 receives again, once it has crashed, what it applies from now on.
-// The agents are stopped, but have run before: without a history, a deletion leaves no evidence.
-func newRepeating(t *testing.T) *cluster {
+// repeating is a mesh in which n2 receives again, once it has crashed, what it applies from now on.
+type repeating struct {
+	*cluster
+	// slots has the content of the files of the slots from which n2 reads, by path.
+	slots map[string][]byte
+}
+
+// newRepeating leaves the agents stopped, but they have run before: without a history, a deletion leaves no evidence.
+func newRepeating(t *testing.T) repeating {
 	t.Helper()
 	c := newCluster(t, localpg.Options{Engine: localpg.Spock}, nil)
 	c.startAll()
@@ -112,15 +120,29 @@ func newRepeating(t *testing.T) *cluster {
 	c.Exec("n1", "INSERT INTO account SELECT i, 'n1', i FROM generate_series(1, 3) i")
 	c.CaughtUp("n1", "n2", "n3")
 	c.Exec("n2", "CHECKPOINT")
-	return c
+	slots := map[string][]byte{}
+	for _, n := range []string{"n1", "n3"} {
+		slot := c.Text("n2", "SELECT sub_slot_name::text FROM spock.subscription WHERE sub_name = $1", "sub_n2_from_"+n)
+		path := filepath.Join(c.Mesh.Node(n).DataDir(), "pg_replslot", slot, "state")
+		content, err := os.ReadFile(path)
+		c.Must(err)
+		slots[path] = content
+	}
+	return repeating{cluster: c, slots: slots}
 }
 
-// crashWithN2 kills a node and n2, and starts them again, n2 first.
-func (c *cluster) crashWithN2(node string) {
+// crashWithN2 kills a node and n2, and starts them again, n2 first. A server saves a slot's position only now and then.
+// The node's slot gets its earlier file back, so that the test does not depend on when that was.
+func (c repeating) crashWithN2(node string) {
 	c.Helper()
 	for _, n := range []string{node, "n2"} {
 		if err := c.Mesh.Kill(c.Context(), n); err != nil {
 			c.Fatal(err)
+		}
+	}
+	for path, content := range c.slots {
+		if strings.HasPrefix(path, c.Mesh.Node(node).DataDir()) {
+			c.Must(os.WriteFile(path, content, 0o600))
 		}
 	}
 	for _, n := range []string{"n2", node} {
