@@ -158,6 +158,25 @@ func TestSpockRowsAreConvertedOnce(t *testing.T) {
 	l.wantRows(`(SELECT price FROM kv)`, "(100) (200) (300) (400)")
 }
 
+func TestConvertedTableWithAFilterIsNotCalledVerified(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newQueueing(t, localpg.Pglogical)
+	l.script(`SELECT pglogical.replication_set_remove_table('default', 'kv');
+		SELECT pglogical.replication_set_add_table('default', 'kv', row_filter := 'k > 0')`, "n1", "n2", "n3")
+	l.lose(`SELECT pglogical.replicate_ddl_command('ALTER TABLE public.kv ALTER price TYPE int USING price * 100')`)
+	l.script(`INSERT INTO kv (k, price) VALUES (3, 300), (-1, 7)`, "n2")
+	l.CaughtUp("n2", "n3")
+	l.healer(2, recoverN1, "public.kv has yet to be compared")
+	const prices = `SELECT string_agg(price::text, ' ' ORDER BY k) FROM kv`
+	l.healer(0, "verify --repair --yes --between n2,n3")
+	for node, want := range map[string]string{"n2": "7 100 200 300", "n3": "100 200 300"} {
+		if got := l.Text(node, prices); got != want {
+			l.Errorf("%s has the prices %s, want %s", node, got, want)
+		}
+	}
+}
+
 // The client commits after the replay has read the row, so only its statements can notice that.
 func TestSpockSumIsAddedToARowThatAClientWritesMeanwhile(t *testing.T) {
 	t.Parallel()

@@ -26,7 +26,7 @@ import (
 	"healer/topology"
 )
 
-// exitIncomplete is the exit code of a recovery that has left out a live node.
+// exitIncomplete is the exit code of a recovery that has left out a live node, or rows that may still differ.
 const exitIncomplete = 2
 
 // order is the options of `healer recovery run`.
@@ -64,7 +64,7 @@ recovery.fallback: rows.
 If the command is killed, an agent or its next run continues the work.
 
 Exits 0 when done or when there was nothing to do, 1 when it was refused, failed, or left
-the work to an agent, and 2 when it is done but left out a node that is up. That node is
+the work to an agent, and 2 when it is done but left out a node that is up, or some of its rows. That node is
 named with the reason, and its rows may differ. Nodes that --target leaves out do not change
 the exit code.`),
 		Example: "  healer recovery run --config healer.yaml --failed n1 --dry-run\n  healer recovery run --config healer.yaml --failed n1 --source n2 --target n3 --yes",
@@ -268,6 +268,8 @@ func (d *ran) verdict(ctx context.Context) error {
 	switch {
 	case d.Refusal != nil:
 		return codes.New(string(d.Refusal.Reason)).Remedy(d.Refusal.Remedy).Wrap(d.Refusal)
+	case d.Outcome != nil && d.Outcome.State == executor.Incomplete && slices.ContainsFunc(d.Outcome.Steps, leftRows):
+		return &cli.Exit{Code: exitIncomplete, Err: d.err}
 	case d.Outcome == nil || d.Outcome.State == executor.Incomplete:
 		return d.omitted()
 	case d.Outcome.State == executor.Verified || d.Outcome.State == executor.Healed || d.Outcome.State == executor.Nothing:
@@ -283,6 +285,9 @@ func (d *ran) verdict(ctx context.Context) error {
 	}
 	return d.err
 }
+
+// leftRows reports whether a step has left rows to a later comparison.
+func leftRows(s stepped) bool { return s.Figures["unrepaired"] > 0 }
 
 // omitted is the error if a recovery has left out a node, except one that the operator has left
 // out.

@@ -68,6 +68,9 @@ type Touched struct {
 	// Origins holds, for each lost node whose gap is covered, the commit timestamps of the gap's first and last transaction.
 	Origins map[string]Span
 	Tables  map[topology.TableName]*Table
+	// Unchecked lists the tables whose rows a gap has computed, but of which the nodes share only a part. No set of keys
+	// describes that part.
+	Unchecked []topology.TableName
 	// spill is nil if everything stays in memory. Err is the first error.
 	spill *spill
 	Err   error

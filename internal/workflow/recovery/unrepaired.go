@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -52,6 +53,19 @@ func (r *Run) postponeDiffering(ctx context.Context, p planner.Plan, of []topolo
 		}
 		if err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// postponeUnchecked leaves tables that are replicated only in part to the later comparison, which applies their filters.
+func (r *Run) postponeUnchecked(ctx context.Context, p planner.Plan, touched []*keyset.Touched) error {
+	for _, keys := range touched {
+		for _, table := range keys.Unchecked {
+			why := fmt.Errorf("%s has yet to be compared: a migration has computed its rows, and only a part of them is replicated", table)
+			if err := r.postpone(ctx, p, why, table); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

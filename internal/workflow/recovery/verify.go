@@ -52,6 +52,9 @@ func (r *Run) applyVerify(ctx context.Context, p planner.Plan, _ planner.Step) (
 		return executor.Result{Conflicts: &conflicts}, err
 	}
 	_, _ = r.waiter.ForgetRemoved() // they have been compared
+	if err := r.postponeUnchecked(ctx, p, touched); err != nil {
+		return executor.Result{Conflicts: &conflicts}, err
+	}
 	evidence := fmt.Sprintf("every surviving node is at %s; %d touched rows compared on %d nodes, %d differed, %d repaired",
 		p.Watermark, report.Rows, len(r.trusted(p.Survivors)), report.Differing, report.Repaired)
 	if report.Postponed > 0 && r.unrepaired == nil {

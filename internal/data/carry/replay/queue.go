@@ -81,17 +81,16 @@ func (r *replay) learnInterim(ctx context.Context, f *relation) error {
 // compareFilled schedules a full comparison for the tables that queued DDL in the gap has created or rewritten. The
 // stream lacks the rows that CREATE TABLE AS wrote, and those from before the source published the table. A conversion
 // also converts the rows that other nodes have written after it, and misses those that the target has written before.
-func (r *replay) compareFilled(ctx context.Context) error {
+func (r *replay) compareFilled(ctx context.Context) ([]topology.TableName, error) {
 	if len(r.queuedAt) == 0 || r.gap.Books == nil {
-		return nil
+		return nil, nil
 	}
 	filled, err := schema.FilledAt(ctx, r.gap.Books.Conn, r.queuedAt)
+	filled = slices.DeleteFunc(filled, func(name topology.TableName) bool { return !r.tables[name] })
 	for _, name := range filled {
-		if r.tables[name] {
-			r.whole[name] = true
-		}
+		r.whole[name] = true
 	}
-	return err
+	return filled, err
 }
 
 // awaitsQueued reports whether the target's table still has its logged names because the origin's statement that

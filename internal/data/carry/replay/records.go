@@ -150,7 +150,8 @@ func (r *replay) checkKey(f *relation, b *apply.Table) {
 // reviseKeys runs after the target has applied all schema changes. Where these have invalidated a table's touched keys, it
 // schedules a full comparison instead.
 func (r *replay) reviseKeys(ctx context.Context, s *apply.Session) error {
-	if err := r.compareFilled(ctx); err != nil {
+	filled, err := r.compareFilled(ctx)
+	if err != nil {
 		return err
 	}
 	if r.recorded {
@@ -174,8 +175,12 @@ func (r *replay) reviseKeys(ctx context.Context, s *apply.Session) error {
 			continue
 		}
 		r.touched.Forget(name)
-		if tab != nil && !slices.Contains(partial, name) {
+		switch {
+		case tab == nil:
+		case !slices.Contains(partial, name):
 			r.compareWhole(tab)
+		case slices.Contains(filled, name):
+			r.touched.Unchecked = append(r.touched.Unchecked, name)
 		}
 	}
 	return nil
