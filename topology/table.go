@@ -40,6 +40,6 @@ type Schema struct {
 	// slot's position. Decoding silently omits changes made before a table was added.
 	Younger map[string][]TableName `json:"younger,omitempty"`
 	// Queued is set if Origin replicates DDL in order with its row changes. A table or column that the node lacks may then be
-	// created by the gap itself.
+	// created by the gap itself. If it is set for all nodes, no columns are compared, and the tables may come without them.
 	Queued bool `json:"queued,omitempty"`
 }

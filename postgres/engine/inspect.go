@@ -19,31 +19,16 @@ import (
 // means that something is unknown, and that no plan may be made.
 func (e *Engine) Inspect(ctx context.Context, obs topology.Observation, origin string) (topology.Observation, error) {
 	obs.Nodes = slices.Clone(obs.Nodes)
-	views := make([]*tableView, len(obs.Nodes))
-	err := e.eachReader(ctx, obs, origin, func(ctx context.Context, i int, s *postgres.Server, sub topology.Subscription) error {
-		names := []string{}
-		if mayBeSource(obs, obs.Nodes[i].Name, origin) {
-			names = candidatePublications(obs, obs.Nodes[i].Name)
-		}
-		t, err := e.dialectOf(ctx, s)
-		if err != nil {
-			return err
-		}
-		if t.plugged() != nil && len(names) > 0 {
-			names = sub.Publications
-		} else if !t.Decodable() {
-			names = slices.DeleteFunc(names, func(n string) bool { return n != pubAll && n != pubInserts })
-		}
-		v, err := e.readTables(ctx, s, sub.ID, names, topology.RecoveryLock(origin))
-		v.sub, views[i] = sub, &v
-		return err
-	})
+	views, err := e.readViews(ctx, obs, origin, false)
+	if err == nil && columnsLacking(views) {
+		views, err = e.readViews(ctx, obs, origin, true)
+	}
 	if err != nil {
 		return obs, err
 	}
 	err = e.eachReader(ctx, obs, origin, func(ctx context.Context, i int, s *postgres.Server, _ topology.Subscription) error {
 		receives, err := views[i].receives(ctx, s, views)
-		obs.Nodes[i].Schema = &topology.Schema{Origin: origin, Receives: receives, Queued: views[i].queued || slices.Contains(views[i].Ready, schema.Journal())}
+		obs.Nodes[i].Schema = &topology.Schema{Origin: origin, Receives: receives, Queued: views[i].queued}
 		if views[i].Held {
 			obs.Nodes[i].Applying = []string{origin}
 		}
@@ -64,6 +49,37 @@ func (e *Engine) Inspect(ctx context.Context, obs topology.Observation, origin s
 		return obs, err
 	}
 	return obs, e.findDiscarded(ctx, obs, origin)
+}
+
+// readViews reads the tables of each subscriber of origin. Columns are most of that work, and a plan compares them only for a
+// laggard that does not receive the DDL journal. So unless allColumns is set, they are not read on a node that receives it.
+func (e *Engine) readViews(ctx context.Context, obs topology.Observation, origin string, allColumns bool) ([]*tableView, error) {
+	views := make([]*tableView, len(obs.Nodes))
+	err := e.eachReader(ctx, obs, origin, func(ctx context.Context, i int, s *postgres.Server, sub topology.Subscription) error {
+		names := []string{}
+		if mayBeSource(obs, obs.Nodes[i].Name, origin) {
+			names = candidatePublications(obs, obs.Nodes[i].Name)
+		}
+		t, err := e.dialectOf(ctx, s)
+		if err != nil {
+			return err
+		}
+		if t.plugged() != nil && len(names) > 0 {
+			names = sub.Publications
+		} else if !t.Decodable() {
+			names = slices.DeleteFunc(names, func(n string) bool { return n != pubAll && n != pubInserts })
+		}
+		v, err := e.readTables(ctx, s, sub.ID, names, topology.RecoveryLock(origin), allColumns)
+		v.sub, views[i] = sub, &v
+		return err
+	})
+	return views, err
+}
+
+// columnsLacking reports whether one node's columns were not read, although they may be compared with another's.
+func columnsLacking(views []*tableView) bool {
+	return slices.ContainsFunc(views, func(v *tableView) bool { return v != nil && v.Columns == nil }) &&
+		slices.ContainsFunc(views, func(v *tableView) bool { return v != nil && !v.queued })
 }
 
 // findDiscarded adds a blocking finding to each node that cannot be a source for the origin's transactions, because it has
@@ -173,10 +189,9 @@ func candidatePublications(obs topology.Observation, node string) []string {
 // transaction ages are comparable.
 type tableView struct {
 	sub topology.Subscription
-	// Known lists all tables of the subscription, and Ready those whose initial copy is finished.
-	Ready []topology.TableName `json:"ready"`
-	Known []topology.TableName `json:"known"`
-	// Columns describes the Ready ones.
+	// Tables are those of the subscription.
+	Tables subscribed `json:"tables"`
+	// Columns describes the ready ones. It is nil if the columns were not read.
 	Columns []topology.Table `json:"columns"`
 	// Published has an entry for each table of each publication.
 	Published published `json:"published"`
@@ -189,16 +204,19 @@ type tableView struct {
 	decoded map[string]published
 	// plugged is set if the WAL is decoded with the replication sets themselves, which are then in Published.
 	plugged bool
-	// queued is set if the engine replicates DDL through a queue table.
-	queued bool
+	// hasQueue is set if the engine replicates DDL through a queue table, and queued also if the node receives the DDL journal.
+	hasQueue, queued bool
 	// Held is true while a session has the recovery lock.
 	Held bool `json:"held"`
 }
 
-const viewSQL = `SELECT jsonb_build_object(
-	'ready', (SELECT coalesce(jsonb_agg(t) FILTER (WHERE ready), '[]') FROM rels),
-	'known', (SELECT coalesce(jsonb_agg(t), '[]') FROM rels),
-	'columns', (` + columnsOf + ` unnest(ARRAY(SELECT schema FROM rels WHERE ready), ARRAY(SELECT name FROM rels WHERE ready)) ` + columnsJoin + `),
+// viewSQL needs the queries for the subscription's tables, for tableView.Tables and for tableView.Published.
+const viewSQL = `WITH rels AS MATERIALIZED (%s)
+SELECT json_build_object(
+	'tables', (%s),
+	'columns', CASE WHEN ` + describedSQL + ` THEN (` + columnsOf + `
+		unnest(ARRAY(SELECT schema::text COLLATE "default" FROM rels WHERE ready),
+			ARRAY(SELECT name::text COLLATE "default" FROM rels WHERE ready)) ` + columnsJoin + `) END,
 	'published', (%s),
 	'slots', (SELECT coalesce(jsonb_object_agg(slot_name, age(catalog_xmin)), '{}')
 		FROM pg_replication_slots WHERE database = current_database() AND catalog_xmin IS NOT NULL),
@@ -209,22 +227,34 @@ const viewSQL = `SELECT jsonb_build_object(
 		AND (classid::bigint << 32 | objid::bigint) = $3))
 FROM (SELECT) one`
 
-const relsSQL = `WITH rels AS MATERIALIZED (
-	SELECT jsonb_build_object('schema', r.schema, 'name', r.name) AS t, r.schema::text COLLATE "default" AS schema, r.name::text COLLATE "default" AS name, r.ready FROM (%s) AS r) `
+// describedSQL is true if the view is to have columns: always if $4 is set, and otherwise unless the table $5.$6 is received.
+const describedSQL = `($4 OR NOT EXISTS (SELECT FROM rels WHERE ready AND schema = $5::name AND name = $6::name))`
 
-func (e *Engine) readTables(ctx context.Context, s *postgres.Server, id uint32, publications []string, lock int64) (tableView, error) {
+// agedSQL is briefSQL with the ages, and with the column types if the view has columns.
+const agedSQL = shapesSQL + `, ` + publishedAgeSQL + ` AS age,
+		CASE WHEN ` + describedSQL + ` THEN ` + schema.ColumnsJSON + ` AND a.attname = ANY (t.attnames) AND a.attgenerated = '') END AS typed
+	FROM pg_publication_tables t JOIN pg_publication p ON p.pubname = t.pubname
+	JOIN pg_namespace n ON n.nspname = t.schemaname JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
+	WHERE t.pubname = ANY ($1) ORDER BY 1, 2, 3) s`
+
+func (e *Engine) readTables(
+	ctx context.Context, s *postgres.Server, id uint32, publications []string, lock int64, allColumns bool,
+) (tableView, error) {
 	t, err := e.dialectOf(ctx, s)
 	if err != nil {
 		return tableView{}, err
 	}
 	var v tableView
-	published := PublishedSQL
+	published := agedSQL
 	if t.plugged() != nil {
 		published = t.Sends()
 	}
-	err = s.JSONOfTables(ctx, &v, fmt.Sprintf(relsSQL, t.Tables("$2::bigint"))+fmt.Sprintf(viewSQL, published), publications, int64(id), lock)
+	sql := fmt.Sprintf(viewSQL, t.Tables("$2::bigint"), fmt.Sprintf(tablesSQL, "TABLE rels"), published)
+	journal := schema.Journal()
+	err = s.JSONOfTables(ctx, &v, sql, publications, int64(id), lock, allColumns, journal.Schema, journal.Name)
 	v.plugged = t.plugged() != nil
-	v.queued = t.Queue().Name != ""
+	v.hasQueue = t.Queue().Name != ""
+	v.queued = v.hasQueue || slices.Contains(v.Tables.Ready, journal)
 	return v, err
 }
 
@@ -234,13 +264,20 @@ func (v *tableView) receives(ctx context.Context, s *postgres.Server, all []*tab
 	var unknown []topology.TableName
 	for _, other := range all {
 		if other != nil && other != v && samePublications(v.sub.Publications, other.sub.Publications) {
-			unknown = append(unknown, without(other.Ready, slices.Concat(v.Known, unknown))...)
+			unknown = append(unknown, without(other.Tables.Ready, slices.Concat(v.Tables.Ready, v.Tables.Unready, unknown))...)
 		}
 	}
-	if len(unknown) == 0 {
+	if len(unknown) > 0 {
+		return readColumns(ctx, s, slices.Concat(v.Tables.Ready, unknown))
+	}
+	if v.Columns != nil {
 		return v.Columns, nil
 	}
-	return readColumns(ctx, s, slices.Concat(v.Ready, unknown))
+	tables := make([]topology.Table, len(v.Tables.Ready))
+	for i, name := range v.Tables.Ready {
+		tables[i].TableName = name
+	}
+	return tables, nil
 }
 
 // columnsSQL describes the tables with the schemas $1 and names $2. Other queries put a different table list between
@@ -277,7 +314,7 @@ func (v *tableView) publishes(obs topology.Observation, n topology.NodeState, or
 			continue
 		}
 		lines := v.Published.of(pubAll, pubInserts)
-		if v.queued { // nothing else was read
+		if v.hasQueue { // nothing else was read
 			lines = v.Published
 		} else if via, ok := peer.From(n.Name); ok && len(missing(lines, v.needs(peer), anyShape)) > 0 {
 			lines = slices.DeleteFunc(v.Published.of(via.Publications...), func(s shape) bool { return !whole(s) })
@@ -297,7 +334,7 @@ func (v *tableView) publishes(obs topology.Observation, n topology.NodeState, or
 func (v *tableView) needs(peer topology.NodeState) []topology.TableName {
 	names := namesOf(peer.Schema.Receives)
 	if slices.Contains(names, schema.Journal()) {
-		return without(names, without(names, v.Ready))
+		return without(names, without(names, v.Tables.Ready))
 	}
 	return names
 }

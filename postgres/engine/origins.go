@@ -65,9 +65,9 @@ func (e *Engine) OriginMap(ctx context.Context, node string) (map[uint32]string,
 	return authors, nil
 }
 
-const tablesSQL = `SELECT jsonb_build_object('ready', coalesce(jsonb_agg(t ORDER BY r.schema, r.name) FILTER (WHERE r.ready), '[]'),
-		'unready', coalesce(jsonb_agg(t ORDER BY r.schema, r.name) FILTER (WHERE r.ready IS NOT TRUE), '[]'))
-	FROM (%s) AS r, jsonb_build_object('schema', r.schema, 'name', r.name) t`
+const tablesSQL = `SELECT json_build_object('ready', coalesce(json_agg(t ORDER BY r.schema, r.name) FILTER (WHERE r.ready), '[]'),
+		'unready', coalesce(json_agg(t ORDER BY r.schema, r.name) FILTER (WHERE r.ready IS NOT TRUE), '[]'))
+	FROM (%s) AS r, LATERAL (SELECT r.schema, r.name) t`
 
 // subscribed lists the tables of a subscription, split by whether their initial copy is finished.
 type subscribed struct {

@@ -83,7 +83,7 @@ type shape struct {
 	Sifted string `json:"-"`
 	// Columns are the columns published, in order; empty when all are.
 	Columns []string `json:"columns"`
-	// Identity is the table's replica identity on this node: the key's columns, "*" for FULL, or empty for none. briefSQL reads
+	// Identity is the table's replica identity on this node: the key's columns, "*" for FULL, or empty for none. shapesSQL reads
 	// it only for tables with a row filter or a column list.
 	Identity string `json:"identity"`
 	Insert   bool   `json:"insert"`
@@ -220,13 +220,15 @@ const listedSQL = `CASE WHEN ` + listsSQL + ` THEN (
 	WHERE n.nspname = t.schemaname AND c.relname = t.tablename AND a.attnum > 0
 		AND NOT a.attisdropped AND a.attgenerated = '' AND NOT a.attname = ANY (t.attnames) LIMIT 1) END`
 
-// briefSQL is PublishedSQL without its most expensive parts: column types, ages, and the replica identity of tables that have
-// no row filter or column list.
-const briefSQL = `SELECT coalesce(json_agg(s), '[]') FROM (
+// shapesSQL begins a query like PublishedSQL without its most expensive parts: column types, ages, and the replica identity of
+// tables that have no row filter or column list.
+const shapesSQL = `SELECT coalesce(json_agg(s), '[]') FROM (
 	SELECT t.schemaname AS schema, t.tablename AS name, t.pubname AS publication, t.rowfilter AS filter, ` + listedSQL + ` AS columns,
 		CASE WHEN t.rowfilter IS NOT NULL OR ` + listsSQL + ` THEN (SELECT ` + IdentitySQL + `
 			FROM pg_namespace n JOIN pg_class c ON c.relnamespace = n.oid WHERE n.nspname = t.schemaname AND c.relname = t.tablename) END AS identity,
-		p.pubinsert AS insert, p.pubupdate AS update, p.pubdelete AS delete, p.pubtruncate AS truncate
+		p.pubinsert AS insert, p.pubupdate AS update, p.pubdelete AS delete, p.pubtruncate AS truncate`
+
+const briefSQL = shapesSQL + `
 	FROM pg_publication_tables t JOIN pg_publication p ON p.pubname = t.pubname WHERE t.pubname = ANY ($1) ORDER BY 1, 2, 3) s`
 
 func readPublished(ctx context.Context, s *postgres.Server, names []string) (published, error) {
