@@ -50,7 +50,7 @@ func (a *agent) jobs(w *work) []periodic.Job {
 	}, {
 		Name: "set up the event triggers completely", Off: a.Witness,
 		Every: 45 * time.Second, Retry: 5 * time.Second, OnChange: w.triggers.Summary, Observed: true,
-		When: w.triggers.Allowed, Timeout: observe.ReadLimit,
+		When: w.triggers.Allowed, Timeout: upkeep.TriggersLimit,
 		Run: w.triggers.Keep,
 	}, {
 		Name: "switch its slots between temporary and persistent for the maintenance", Off: !a.keepsSlots(),

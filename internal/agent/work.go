@@ -175,7 +175,7 @@ func (a *agent) wireUpkeep(w *work) {
 	}
 	w.triggers = &upkeep.Triggers{
 		Config: c, Servers: a.servers, Schemas: w.schemas, Primary: a.role.Primary, Acts: w.scheduler.Acts, Log: a.Log,
-		FailsToRecord: w.facts.FailsToRecord,
+		FailsToRecord: w.facts.FailsToRecord, Table: w.table,
 	}
 	w.upgradable = &upkeep.Upgradable{Node: a.Node, Server: a.servers[a.Node], Engine: a.engine, Log: a.Log}
 	w.promotions = &upkeep.Promotions{Engine: a.engine, Servers: a.servers, OneWriter: a.oneWriter(), Log: a.Log}

@@ -17,6 +17,7 @@ func TestVersionRisesWithTheCode(t *testing.T) {
 		5: "514cdea5bbb4",
 		6: "935c89d71ed2",
 		7: "6e9822a84351",
+		8: "1887b9ce058b",
 	}
 	digest := fmt.Sprintf("%.6x", sha256.Sum256([]byte(bare(template()))))
 	if digests[Version] != digest {

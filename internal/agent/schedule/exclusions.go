@@ -33,6 +33,8 @@ const (
 	ConstraintCheck Work = "constraint check"
 	// DeliveryReport is the report that a table's changes do not reach a subscriber.
 	DeliveryReport Work = "delivery report"
+	// TriggerCheck is the check that every table has the triggers which keep its rows in order.
+	TriggerCheck Work = "trigger check"
 	// Handover is a switchover, or the start of a maintenance of the primary.
 	Handover Work = "handover"
 	// Shutdown is the shutdown of the primary's agent.
@@ -55,6 +57,8 @@ const (
 	// NodeOutOfMesh means that a node is lost, fenced (Healer has disabled the subscriptions to it), replaced or not yet checked
 	// for lost transactions.
 	NodeOutOfMesh Obstacle = "node out of the mesh"
+	// UnreachableNode means that a node cannot be read, so that its recovery may be running or about to begin.
+	UnreachableNode Obstacle = "unreachable node"
 	// NewNodeLoss means that a node has been lost, fenced or barred since the waiting work was planned.
 	NewNodeLoss Obstacle = "new loss of a node"
 	// PendingComparison means that a plan has still to compare and repair a node's rows.
@@ -107,6 +111,7 @@ func Exclusions() []Exclusion {
 		{BackgroundCheck, NodeOutOfMesh, NoLimit, "rows are expected to differ until the node is back in the mesh"},
 		{BackgroundCheck, PendingComparison, time.Minute, "the plan is about to repair those rows, but may be waiting for an operator"},
 		{ConstraintCheck, InitialCopy, NoLimit, "a table that is being copied still lacks rows"},
+		{TriggerCheck, UnreachableNode, 4 * time.Second, "it takes the servers longer than a recovery if they have many tables"},
 
 		{BackgroundCheck, SchemaChange, time.Minute, "new tables still lack rows and new columns their values, which is not worth a report"},
 		{DeliveryReport, SchemaChange, time.Minute, "tables are renamed and subscribed to one node at a time"},

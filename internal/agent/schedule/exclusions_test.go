@@ -24,6 +24,7 @@ func TestWhatYieldsToWhat(t *testing.T) {
 		{BackgroundCheck, NodeOutOfMesh, NoLimit},
 		{BackgroundCheck, PendingComparison, time.Minute},
 		{ConstraintCheck, InitialCopy, NoLimit},
+		{TriggerCheck, UnreachableNode, 4 * time.Second},
 		{BackgroundCheck, SchemaChange, time.Minute},
 		{DeliveryReport, SchemaChange, time.Minute},
 		{ComparisonPlan, SchemaChange, time.Minute},

@@ -190,8 +190,11 @@ $$;
 
 -- Healer knows its triggers by their functions, because a table's owner can rename them.
 CREATE OR REPLACE FUNCTION healer_ddl.triggers_of(function regproc) RETURNS SETOF pg_trigger LANGUAGE sql STABLE AS $$
-	SELECT t.* FROM pg_depend JOIN pg_trigger t ON t.oid = objid
-	WHERE refclassid = 'pg_proc'::regclass AND refobjid = function AND classid = 'pg_trigger'::regclass
+	-- Without OFFSET, old statistics make the planner go by classid, through the triggers of all tables.
+	SELECT t.* FROM (
+		SELECT classid, objid FROM pg_depend WHERE refclassid = 'pg_proc'::regclass AND refobjid = function OFFSET 0
+	) d JOIN pg_trigger t ON t.oid = objid
+	WHERE classid = 'pg_trigger'::regclass
 $$;
 
 -- Drops a table's triggers that call a function, or just the one for a column.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
@@ -34,6 +35,10 @@ type Mesh struct {
 	Primary string
 	// Prepared names the slots of outside readers that can take the journal's rows.
 	Prepared []string
+	// Turn limits how long one call of Connect changes the triggers of tables; 0 for no limit.
+	Turn time.Duration
+	// Hurried leaves out the check of every table's triggers, unless the order of rows is to be switched on or off.
+	Hurried bool
 }
 
 // Connect brings the nodes to the wanted Settings, and reports whether it had to do anything. It installs the objects, publishes
@@ -80,6 +85,9 @@ func (m Mesh) connect(ctx context.Context, nodes []topology.NodeState, states []
 	}
 	m.Settings.Origins = m.origins(states)
 	unordered := m.orderTables(ctx, nodes, states)
+	if errors.Is(unordered, ErrUnfinished) {
+		return true, unordered
+	}
 	more, err := m.pass(ctx, nodes, states, configure, tidy, fit, m.recordEventTriggers)
 	return changed || more, errors.Join(err, unordered)
 }

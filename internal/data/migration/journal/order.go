@@ -1,8 +1,11 @@
 package journal
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
+	"time"
 
 	"healer/internal/codes"
 	"healer/internal/concurrent/parallel"
@@ -12,6 +15,9 @@ import (
 
 // CodeUnordered is the code for tables whose changes can overtake each other.
 const CodeUnordered = "rows_unordered"
+
+// ErrUnfinished says that Connect has given tables their triggers until its Turn was over, and has to be called again.
+var ErrUnfinished = errors.New("the triggers of some tables are left for later")
 
 // lockedAtOnce limits the tables that get their triggers in one transaction, because their clients wait for it.
 const lockedAtOnce = 20
@@ -55,16 +61,25 @@ func Misordered(ctx context.Context, s *postgres.Server, ordered bool) (tables [
 
 // orderTables creates or drops the triggers that keep rows in order.
 func (m Mesh) orderTables(ctx context.Context, nodes []topology.NodeState, states []State) error {
-	return parallel.Each(nodes, func(i int, n topology.NodeState) error {
-		if !states[i].CanOrder {
+	errs := parallel.Errors(nodes, func(i int, n topology.NodeState) error {
+		switches := (states[i].Settings.Origins != nil) != (m.Settings.Origins != nil)
+		if !states[i].CanOrder || m.Hurried && !switches {
 			return nil
 		}
-		return orderTables(ctx, m.Servers[n.Name], m.Settings.Origins != nil)
+		return m.orderTablesOn(ctx, m.Servers[n.Name])
 	})
+	if slices.Contains(errs, ErrUnfinished) {
+		return ErrUnfinished
+	}
+	return cmp.Or(errs...)
 }
 
-// orderTables goes on for as long as it gets the lock of another table.
-func orderTables(ctx context.Context, s *postgres.Server, ordered bool) error {
+// orderTablesOn goes on for as long as it gets the lock of another table, or until its turn is over. That begins when the
+// tables are listed, so that some get their triggers however long the list takes.
+func (m Mesh) orderTablesOn(ctx context.Context, s *postgres.Server) error {
+	ordered := m.Settings.Origins != nil
+	var began time.Time
+	over := func() bool { return m.Turn > 0 && time.Since(began) > m.Turn }
 	for before := 0; ; {
 		tables, err := Misordered(ctx, s, ordered)
 		if err != nil || len(tables) == 0 {
@@ -75,17 +90,27 @@ func orderTables(ctx context.Context, s *postgres.Server, ordered bool) error {
 				Remedy("end the long transactions on that table; agents try again by themselves").
 				Errorf("cannot lock %s to change the triggers that keep its rows in order", tables[0].Name)
 		}
-		before = len(tables)
-		var calls []call
-		for batch := range slices.Chunk(tables, lockedAtOnce) {
-			var ids []uint32
-			for _, t := range batch {
-				ids = append(ids, t.ID)
-			}
-			calls = append(calls, call{"SELECT healer_ddl.order_tables($1::bigint[]::oid[], $2, true)", []any{ids, ordered}})
+		if before == 0 {
+			began = time.Now()
+		} else if over() {
+			return ErrUnfinished
 		}
-		if err := run(ctx, s, calls); err != nil {
-			return err
+		before = len(tables)
+		for batch := range slices.Chunk(tables, lockedAtOnce) {
+			if err := orderBatch(ctx, s, batch, ordered); err != nil {
+				return err
+			}
+			if over() {
+				break
+			}
 		}
 	}
+}
+
+func orderBatch(ctx context.Context, s *postgres.Server, batch []Table, ordered bool) error {
+	var ids []uint32
+	for _, t := range batch {
+		ids = append(ids, t.ID)
+	}
+	return run(ctx, s, []call{{"SELECT healer_ddl.order_tables($1::bigint[]::oid[], $2, true)", []any{ids, ordered}}})
 }
