@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"healer/internal/concurrent/beat"
+	"healer/internal/sql/idle"
 	"healer/internal/sql/schema"
 )
 
@@ -48,7 +49,7 @@ func (s *Server) use(ctx context.Context, fn func(*pgx.Conn) error) error {
 			return s.wrap(ctx, err)
 		}
 		var alive error
-		if !quiet(conn.Conn().PgConn().Conn()) {
+		if !idle.Quiet(conn.Conn().PgConn().Conn()) {
 			alive = conn.Ping(ctx)
 		}
 		if alive == nil {

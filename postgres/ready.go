@@ -7,6 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"healer/internal/sql/idle"
 )
 
 // kind is a kind of connection outside the pool.
@@ -137,7 +139,7 @@ func (s *Server) open(ctx context.Context, k kind) (*pgx.Conn, error) {
 	if ready := s.spares.take(k); ready != nil {
 		select {
 		case <-ready.done:
-			if ready.conn != nil && quiet(ready.conn.PgConn().Conn()) {
+			if ready.conn != nil && idle.Quiet(ready.conn.PgConn().Conn()) {
 				return ready.conn, nil
 			}
 			ready.discard()

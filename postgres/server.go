@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"healer/internal/sql/idle"
 	"healer/postgres/conninfo"
 	"healer/postgres/session"
 )
@@ -26,7 +27,7 @@ type Server struct {
 	holder   *holder
 	distance *distance
 	spares   *spares
-	movers   *movers
+	movers   *idle.Sessions
 	// freed signals to a caller waiting in acquire that a connection has been returned to the pool.
 	freed chan struct{}
 	// unprepared is set once prepared statements have been found not to persist, as behind a connection pooler.
@@ -53,7 +54,7 @@ func Open(name, dsn string) (*Server, error) {
 	return &Server{
 		name: name, source: source, pool: pool, sockets: sockets, endpoint: at,
 		holder: new(holder), distance: new(distance), spares: new(spares), freed: make(chan struct{}),
-		movers: &movers{idle: map[*pgx.Conn]*time.Timer{}},
+		movers: newMovers(),
 	}, nil
 }
 
@@ -96,7 +97,7 @@ func (s *Server) Close() {
 	ending := time.AfterFunc(cancelGrace, s.sockets.close)
 	defer ending.Stop()
 	s.holder.close()
-	s.movers.close()
+	s.movers.Close()
 	s.pool.Close()
 	s.sockets.close()
 }

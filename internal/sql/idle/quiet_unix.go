@@ -1,6 +1,6 @@
 //go:build unix
 
-package postgres
+package idle
 
 import (
 	"net"
@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// quiet reports whether an idle connection is open and has nothing to read, without a round trip. That is enough to tell that it
+// Quiet reports whether an idle connection is open and has nothing to read, without a round trip. That is enough to tell that it
 // is alive: a server that stops sends a message or closes the socket, and TCP keepalives detect a host that is gone.
-func quiet(conn net.Conn) bool {
+func Quiet(conn net.Conn) bool {
 	for {
 		inner, wrapped := conn.(interface{ NetConn() net.Conn })
 		if !wrapped {
