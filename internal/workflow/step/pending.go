@@ -119,8 +119,9 @@ func Differing(report rowsync.Report) (string, topology.Class) {
 		}
 	}
 	class := topology.Permanent
-	if report.Result == rowsync.Incomplete && !slices.ContainsFunc(report.Tables, func(t rowsync.Table) bool { return t.Problem != "" }) {
-		class = topology.Transient // rows were being written; the next attempt may succeed
+	lasting := func(t rowsync.Table) bool { return t.Problem != "" && !t.Migrated }
+	if report.Result == rowsync.Incomplete && !slices.ContainsFunc(report.Tables, lasting) {
+		class = topology.Transient // rows were being written, or a migration has run; the next attempt may succeed
 	}
 	return strings.Join(bad, "; "), class
 }

@@ -3,9 +3,23 @@ package step
 import (
 	"testing"
 
+	"healer/internal/data/compare/rowsync"
 	"healer/postgres/engine"
 	"healer/topology"
 )
+
+func TestComparisonThatAMigrationHasCrossedIsRepeated(t *testing.T) {
+	t.Parallel()
+	crossed := rowsync.Table{Table: "a", Problem: "it was altered", Migrated: true}
+	for want, tables := range map[topology.Class][]rowsync.Table{
+		topology.Transient: {crossed},
+		topology.Permanent: {crossed, {Table: "b", Problem: "it has no key"}},
+	} {
+		if bad, class := Differing(rowsync.Report{Result: rowsync.Incomplete, Tables: tables}); class != want {
+			t.Errorf("%s: got %v, want %v", bad, class, want)
+		}
+	}
+}
 
 // While it is not known who reads from whom, a table could be compared without one of its nodes, and count as equal.
 func TestNothingIsComparedWithUnknownLinks(t *testing.T) {

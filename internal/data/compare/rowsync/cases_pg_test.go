@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -377,9 +378,30 @@ func TestTrouble(t *testing.T) {
 		if got := r.Tables[i].Problem; !strings.Contains(got, want) || (want == "") != (got == "") {
 			t.Errorf("%s: problem %q, want %q", r.Tables[i].Table, got, want)
 		}
+		if r.Tables[i].Migrated {
+			t.Errorf("the problem of %s is taken for that of a migration", r.Tables[i].Table)
+		}
 	}
 	if _, err := Scan(t.Context(), p.nodes()[:1], nil, Options{}); err == nil {
 		t.Error("one node alone is compared")
+	}
+}
+
+func TestMigrationDuringAComparisonIsToldFromLastingTrouble(t *testing.T) {
+	t.Parallel()
+	p := newPair(t)
+	for name, ddl := range map[string]string{
+		"dropped": "drop table %s", "renamed": "alter table %s rename to other", "narrowed": "alter table %s drop v",
+	} {
+		p.both("create table " + name + " (id int primary key, v int); insert into " + name + " values (1, 1)")
+		migrate := sync.OnceFunc(func() { p.exec("n2", fmt.Sprintf(ddl, name)) })
+		r, err := Scan(t.Context(), p.nodes(), []Spec{table(name)}, Options{Barrier: func(context.Context) error {
+			migrate()
+			return nil
+		}})
+		if err != nil || r.Result != Incomplete || !r.Tables[0].Migrated {
+			t.Errorf("%s: %s %+v, %v", name, r.Result, r.Tables, err)
+		}
 	}
 }
 

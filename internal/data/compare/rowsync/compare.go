@@ -131,6 +131,7 @@ func (j *job) problem(err error) error {
 		return err
 	}
 	j.report.Problem, j.report.ProblemOn = err.Error(), bykey.NodeOf(err)
+	j.report.Migrated = len(j.rels) > 0 && migrated(err)
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) && pg.Code == "57014" {
 		j.report.Problem = fmt.Sprintf("reading a block of rows took longer than %s: run healer verify with a higher --block-timeout or a lower --block-rows", j.opts.BlockTimeout)

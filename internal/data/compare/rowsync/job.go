@@ -298,6 +298,16 @@ func moment(t time.Time) *time.Time {
 	return &t
 }
 
+// migrated reports whether an error says that a table was dropped, renamed or altered.
+func migrated(err error) bool {
+	if fault, is := errors.AsType[*topology.Fault](err); is && slices.Contains([]string{"table_missing", "table_altered"}, fault.Code) {
+		return true
+	}
+	const undefinedTable, undefinedColumn = "42P01", "42703"
+	pg, is := errors.AsType[*pgconn.PgError](err)
+	return errors.Is(err, errNoTable) || is && (pg.Code == undefinedTable || pg.Code == undefinedColumn)
+}
+
 // ofTable reports whether an error concerns only one table, so that the others can still be
 // compared.
 func ofTable(err error) bool {

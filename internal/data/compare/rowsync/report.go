@@ -98,9 +98,11 @@ type Table struct {
 	// Listed is how many of its rows are in the list of differences.
 	Listed int64 `json:"listed"`
 	// Problem is why the table was not compared, or not completely. ProblemOn is the node that has raised it, if one has.
-	Problem   string   `json:"problem,omitempty"`
-	ProblemOn string   `json:"-"`
-	Notes     []string `json:"notes,omitempty"`
+	Problem   string `json:"problem,omitempty"`
+	ProblemOn string `json:"-"`
+	// Migrated says that the problem is a schema change during the comparison, which the next one need not have.
+	Migrated bool     `json:"-"`
+	Notes    []string `json:"notes,omitempty"`
 }
 
 // Difference is one row that is not the same everywhere.
