@@ -43,7 +43,8 @@ END $$;
 
 -- Gives a transaction an answer, and returns its state and its requests. It is NULL if another agent serves it.
 CREATE OR REPLACE FUNCTION healer_ddl.answer_migration(migration xid, answer text) RETURNS jsonb
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
 	next bigint := pg_snapshot_xmax(pg_current_snapshot())::text;
 	wide xid8 := (next + (migration::text::bigint - next)::bit(32)::integer)::text;
@@ -89,7 +90,8 @@ $$;
 -- Opens some gates of a migration and seals others, and returns what an agent has to know of the node. An earlier
 -- release that is installed over this one leaves these functions, but would not take the gates.
 CREATE OR REPLACE FUNCTION healer_ddl.steer_gates(migration text, opened integer[], sealed integer[]) RETURNS jsonb
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
 	harmless integer[] := ARRAY(
 		SELECT pid FROM healer_ddl.appliers()
@@ -98,8 +100,10 @@ BEGIN
 	PERFORM pg_cancel_backend(pid)
 	FROM healer_ddl.agent_sessions('healer: gate ' || migration)
 	WHERE pid = ANY (opened);
+	PERFORM healer_ddl.raise_flag('steers', hashtext(migration), true);
 	PERFORM healer_ddl.raise_flag('sealed', unnest(sealed), true);
 	RETURN jsonb_build_object(
+		'reusable', true,
 		'outdated', healer_ddl.switched_off()
 			OR (SELECT strpos(prosrc, 'take_gates') = 0 FROM pg_proc WHERE oid = 'healer_ddl.apply'::regproc),
 		'free', current_setting('max_connections')::integer

@@ -29,23 +29,24 @@ $$;
 CREATE OR REPLACE FUNCTION healer_ddl.gates(just integer DEFAULT NULL)
 RETURNS TABLE (pid integer, migration text, rel oid, closed boolean, kept boolean, taken boolean) LANGUAGE plpgsql AS $$
 BEGIN
-	RETURN QUERY WITH l AS MATERIALIZED (SELECT * FROM pg_locks WHERE locktype = 'advisory' OR relation >= 16384),
-		keepers AS MATERIALIZED (SELECT * FROM healer_ddl.agent_sessions('healer: gatekeeper '))
-	SELECT g.pid, g.rest, own.classid,
-		EXISTS (SELECT FROM l WHERE l.pid = g.pid AND relation = own.classid AND NOT granted),
-		EXISTS (
-			SELECT FROM l
-			WHERE relation = own.classid AND l.pid IN (SELECT k.pid FROM keepers k WHERE k.rest = g.rest)),
-		EXISTS (
-			SELECT FROM l
-			WHERE relation = own.classid AND granted AND mode ~ '^(Share(RowExclusive)?|AccessExclusive)Lock'
-				AND l.pid IN (
-					SELECT m.pid FROM l m
-					WHERE m.classid = hashtext(g.rest)::oid AND healer_ddl.is_flag(m.objid, 'taken'))
-				AND l.pid IN (SELECT a.pid FROM healer_ddl.appliers() a))
-	FROM healer_ddl.agent_sessions('healer: gate ') g
-	JOIN l own ON own.pid = g.pid AND healer_ddl.is_flag(own.objid, 'gate')
-	WHERE g.pid = just IS NOT FALSE;
+	RETURN QUERY WITH s AS MATERIALIZED (SELECT * FROM healer_ddl.agent_sessions('healer: gate')),
+		l AS MATERIALIZED (
+			SELECT k.pid, classid, objid, relation, mode, granted FROM pg_locks k
+			WHERE EXISTS (TABLE s) AND (locktype = 'advisory' OR relation >= 16384)),
+		takers AS MATERIALIZED (
+			SELECT m.pid, classid FROM l m WHERE CASE WHEN healer_ddl.is_flag(objid, 'taken')
+				THEN m.pid IN (SELECT a.pid FROM healer_ddl.appliers() a) END)
+	SELECT g.pid, substr(g.rest, 2), own.classid,
+		bool_or(l.pid = g.pid AND NOT l.granted) IS TRUE,
+		bool_or(keeper.rest = 'keeper' || g.rest) IS TRUE,
+		bool_or(l.granted AND l.mode IN ('ShareLock', 'ShareRowExclusiveLock', 'AccessExclusiveLock')
+			AND takers.classid = hashtext(substr(g.rest, 2))::oid) IS TRUE
+	FROM s g JOIN l own ON own.pid = g.pid AND healer_ddl.is_flag(own.objid, 'gate')
+	LEFT JOIN l ON l.relation = own.classid
+	LEFT JOIN s keeper ON keeper.pid = l.pid
+	LEFT JOIN takers ON takers.pid = l.pid
+	WHERE starts_with(g.rest, ' ') AND g.pid = just IS NOT FALSE
+	GROUP BY g.pid, g.rest, own.classid;
 END $$;
 
 -- Some sessions, and all for which they wait, up to those that queue behind a gate.
@@ -63,7 +64,8 @@ END $$;
 -- Is a gate until it is cancelled, or the migration has been applied. It reports whether the node has the table.
 CREATE OR REPLACE FUNCTION healer_ddl.close_gate(migration text, name text, readable boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET application_name = ''
-SET lock_timeout = 0 SET deadlock_timeout = '100ms' SET log_lock_waits = off AS $$
+SET lock_timeout = 0 SET deadlock_timeout = '100ms' SET log_lock_waits = off
+SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
 	rel regclass := to_regclass(name);
 BEGIN
@@ -133,7 +135,9 @@ DECLARE
 	busy boolean := false;
 	w record;
 BEGIN
-	IF outranks THEN
+	IF NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pid <> ALL (gates)) THEN
+		RETURN false;
+	ELSIF outranks THEN
 		rivals := ARRAY(SELECT pid FROM healer_ddl.requesters() WHERE for_tables);
 	END IF;
 	FOR w IN WITH a AS MATERIALIZED (SELECT * FROM healer_ddl.appliers())
@@ -163,8 +167,8 @@ BEGIN
 	RETURN busy;
 END $$;
 
--- Is the gatekeeper of a migration that will arrive under a replication origin. It ends with the agent's session, whose
--- flags name the sealed gates. These get five seconds more, because the migration may be on its way.
+-- Is the gatekeeper of a migration that will arrive under a replication origin. It ends when the agent's session no
+-- longer steers. The gates that its flags have sealed get five seconds more, because the migration may be on its way.
 CREATE OR REPLACE FUNCTION healer_ddl.keep_gates(migration text, origin text, agent integer) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET application_name = ''
 SET plan_cache_mode = force_generic_plan AS $$
@@ -174,6 +178,7 @@ DECLARE
 	busy timestamptz := clock_timestamp();
 	sealed integer[] := '{}';
 	holds boolean := false;
+	flags record;
 	g record;
 BEGIN
 	PERFORM set_config('application_name', 'healer: gatekeeper ' || migration, true);
@@ -184,13 +189,12 @@ BEGIN
 				SELECT array_agg(pid) AS pids, bool_or(NOT taken) AS needed,
 					array_agg(rel) FILTER (WHERE NOT (kept OR taken)) AS new
 				INTO g FROM healer_ddl.gates() t WHERE t.migration = keep_gates.migration;
-				IF EXISTS (SELECT FROM pg_stat_get_activity(agent)) THEN
+				SELECT bool_or(healer_ddl.is_flag(objid, 'steers') AND classid::integer = hashtext(migration)) AS steers,
+					array_agg(classid::integer) FILTER (WHERE healer_ddl.is_flag(objid, 'sealed')) AS sealed
+				INTO flags FROM pg_locks WHERE pid = agent AND locktype = 'advisory';
+				IF flags.steers THEN
 					seen := clock_timestamp();
-					sealed := ARRAY(
-						SELECT unnest(sealed)
-						UNION
-						SELECT classid::integer FROM pg_locks
-						WHERE pid = agent AND healer_ddl.is_flag(objid, 'sealed'));
+					sealed := ARRAY(SELECT DISTINCT unnest(sealed || flags.sealed));
 				ELSIF g.pids IS NULL THEN
 					RETURN;
 				ELSE
@@ -205,7 +209,7 @@ BEGIN
 				IF g.pids IS NOT NULL AND healer_ddl.tend_gates(migration, origin, g.pids, sealed, outranks) THEN
 					busy := clock_timestamp();
 				END IF;
-				PERFORM pg_sleep(least(extract(epoch FROM clock_timestamp() - busy) / 20 + 0.001, 0.03));
+				PERFORM pg_sleep(least(extract(epoch FROM clock_timestamp() - busy) / 10 + 0.002, 0.03));
 			END LOOP;
 			-- only a rollback releases a table
 			RAISE SQLSTATE 'HL000';
@@ -218,7 +222,7 @@ END $$;
 -- Takes the gatekeeper's place, in the transaction that applies a migration. A session that holds a lock goes ahead of
 -- those who wait for it, so its statements come before the clients', and the gates open at its commit.
 CREATE OR REPLACE FUNCTION healer_ddl.take_gates(migration text) RETURNS void LANGUAGE plpgsql STRICT
-SET jit = off SET lock_timeout = 0 AS $$
+SET jit = off SET lock_timeout = 0 SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
 	g record;
 BEGIN

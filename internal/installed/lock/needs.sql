@@ -80,12 +80,12 @@ CREATE OR REPLACE FUNCTION healer_ddl.named_tables(s healer_ddl.statement, autho
 RETURNS TABLE (rel oid, parent boolean) LANGUAGE plpgsql AS $$
 DECLARE
 	word constant text := '(?:(?:"[^"]+")+|(?:_|[^[:punct:]\d\s])[^\s".,;()*]*)';
-	name constant text := format('%1$s(?: ?\. ?%1$s){0,2}', word);
+	name constant text := format('%1$s(?: ?\. ?%1$s)*', word);
 	code text := lower(s.code);
 BEGIN
 	RETURN QUERY SELECT coalesce(relid::oid, id), kind = 'references'
 	FROM regexp_matches(s.code, format('"[^"]*"|(?:^(?:alter|drop) (\w+)|\m(on|references|(?:at|de)tach partition))\M ?'
-			'(?:if exists\M ?)?(?:only\M ?)?(%1$s(?: ?, ?%1$s)*)', name), 'gi') m,
+			'(?:if exists\M ?)?(?:only\M ?)?(%1$s(?: ?[.,] ?%1$s)*)', word), 'gi') m,
 		lower(coalesce(m[1], m[2])) kind, regexp_matches(m[3], name, 'g') listed,
 		healer_ddl.tables_behind(kind, listed[1], author) id
 		-- a partition's rows can be written through its ancestors

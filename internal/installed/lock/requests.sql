@@ -80,8 +80,9 @@ END $$;
 -- Whether this session blocks rows that it waits for, or a migration that goes first, as all do while it is modest.
 CREATE OR REPLACE FUNCTION healer_ddl.in_the_way(modest boolean) RETURNS boolean LANGUAGE sql AS $$
 	SELECT pg_stat_clear_snapshot();
-	SELECT pg_backend_pid() IN (SELECT pid FROM healer_ddl.blockers(ARRAY(SELECT pid FROM healer_ddl.appliers()
-		UNION SELECT pid FROM healer_ddl.gates() WHERE modest OR healer_ddl.outranks_this_node(migration))))
+	SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted) AND pg_backend_pid() IN (
+		SELECT pid FROM healer_ddl.blockers(ARRAY(SELECT pid FROM healer_ddl.appliers()
+			UNION SELECT pid FROM healer_ddl.gates() WHERE modest OR healer_ddl.outranks_this_node(migration))))
 $$;
 
 -- Takes the advisory locks of a request, and returns its number. It passes over numbers that a client has locked.

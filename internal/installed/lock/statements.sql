@@ -162,7 +162,8 @@ BEGIN
 END $$;
 
 -- Locks a table before its owner's UPDATE or DELETE, if the session has asked for that. So it does for a transaction
--- that has failed because rows in flight waited for its own: the next attempt is known by its first such statement.
+-- that has failed because rows in flight waited for its own: the next attempt is known by its first such statement
+-- and its table, because tenants run the same text in different schemas.
 CREATE OR REPLACE FUNCTION healer_ddl.lock_before_write(rel oid) RETURNS void LANGUAGE plpgsql SET jit = off AS $$
 DECLARE
 	role text := healer_ddl.outer_role();
@@ -178,7 +179,7 @@ BEGIN
 				HINT = 'Only its owner can lock it on all nodes. Use that role, or SET healer.lock_writes = off.';
 		END IF;
 		RETURN;
-	ELSIF NOT again AND failed >> 32 = hashtext(current_query()) AND healer_ddl.can_protect(role) THEN
+	ELSIF NOT again AND failed >> 32 = hashtext(rel::regclass || current_query()) AND healer_ddl.can_protect(role) THEN
 		-- should that text be an application's too, it costs only one lock
 		PERFORM setval('healer_ddl.failed_write', 0);
 		PERFORM healer_ddl.note('first write', (failed >> 32)::text), set_config('healer_ddl.write', 'again', true);

@@ -77,7 +77,7 @@ BEGIN
 		PERFORM healer_ddl.come_after(NULL);
 	END IF;
 	IF coalesce(nullif(current_setting('healer_ddl.write', true), ''),
-		set_config('healer_ddl.write', hashtext(current_query())::text, true))
+		set_config('healer_ddl.write', hashtext(TG_RELID::regclass || current_query())::text, true))
 		IN ('again', (pg_sequence_last_value('healer_ddl.failed_write') >> 32)::text)
 		OR current_setting('healer.lock_writes', true) <> ''
 	THEN

@@ -20,6 +20,9 @@ const firstTurn = 2 * time.Second
 // perGate is added to a turn for the login of each gate.
 const perGate = 200 * time.Millisecond
 
+// drainedFor is for how long after a granted request the next one takes it that no link is far behind.
+const drainedFor = time.Second
+
 var (
 	errWithdrawn = errors.New("the request is withdrawn")
 	// errAgain ends a turn.
@@ -51,6 +54,7 @@ func (m *migration) grant(ctx context.Context, requested []table) error {
 		if err := m.takeTurn(ctx, tables, turn); !errors.Is(err, errAgain) {
 			return err
 		}
+		m.drained = time.Time{}
 		m.open(func(g *gate) bool { return g.Request == m.request })
 		if time.Since(began) > turn {
 			turn *= 2
@@ -83,8 +87,10 @@ func (m *migration) takeTurn(ctx context.Context, tables []table, limit time.Dur
 		}
 	}
 	t := turn{migration: m, peers: peers}
-	if err := t.drain(ctx); err != nil {
-		return err
+	if time.Since(m.drained) > drainedFor {
+		if err := t.drain(ctx); err != nil {
+			return err
+		}
 	}
 	if t.leavesOut() {
 		return errAgain
@@ -100,6 +106,7 @@ func (m *migration) takeTurn(ctx context.Context, tables []table, limit time.Dur
 	if err := t.seal(ctx); err != nil {
 		return err
 	}
+	m.drained = time.Now()
 	m.room -= len(gated)
 	m.say("held")
 	if m.build != nil {
@@ -168,7 +175,7 @@ func (m *migration) join(ctx context.Context, names []string) (answer string) {
 		if n, _ := m.Observation().Node(name); !n.Reachable {
 			return errAgain
 		}
-		sessions[i], err = connect(ctx, m.Servers[name])
+		sessions[i], err = m.servers[name].take(ctx)
 		return err
 	})
 	for i, name := range names {

@@ -120,6 +120,53 @@ func TestTransactionThatKeepsRowsOutSucceedsWhenItIsRepeated(t *testing.T) {
 	l.becomes(prices, "50000 60100")
 }
 
+func TestFailedTransactionOfOneTenantLocksNothingForAnother(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	const first = "UPDATE item SET sold = 0"
+	tenant := l.client("n1").must("CREATE SCHEMA b; CREATE TABLE b.item (LIKE item INCLUDING ALL)", "SET search_path = b")
+	l.CaughtUp()
+	writer := l.client("n2").must("BEGIN", "UPDATE item SET price = 6 WHERE id = 1")
+	m := l.client("n1")
+	done := m.start("BEGIN", first, toCents)
+	l.becomes("SELECT count(*) FROM pg_stat_activity WHERE application_name ~ 'used n2'", "1", "n1")
+	writer.must("COMMIT")
+	if err := <-done; !strings.Contains(fmt.Sprint(err), "40P01") {
+		t.Fatalf("the migration has ended with %v", err)
+	}
+	l.becomes(leftOver, "0")
+	tenant.must("BEGIN", first)
+	l.client("n2").must("SET lock_timeout = '50ms'", "DELETE FROM item WHERE id < 0", "DELETE FROM b.item")
+	tenant.must("COMMIT")
+	m.must("BEGIN", first)
+	l.client("n2").fails("lock timeout", "SET lock_timeout = '50ms'", "DELETE FROM item")
+}
+
+func TestNextMigrationLocksWithTheSessionsOfTheLast(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	m := l.client("n1")
+	const sessions = `SELECT string_agg(pid::text, ' ') FROM pg_stat_activity WHERE application_name ~ '^healer: gate'`
+	seen := map[string]int{}
+	const migrations = 6
+	for range migrations {
+		m.must("BEGIN", "ALTER TABLE item ALTER price TYPE bigint USING price * 2")
+		l.client("n2").fails("lock timeout", "SET lock_timeout = '50ms'", "DELETE FROM item")
+		for pid := range strings.FieldsSeq(l.Text("n2", sessions)) {
+			seen[pid]++
+		}
+		m.must("COMMIT")
+		l.becomes(leftOver, "0")
+	}
+	l.becomes(prices, "320")
+	if len(seen) == 2*migrations {
+		t.Errorf("each gate and gatekeeper has had a new session: %v", seen)
+	}
+	l.becomes("SELECT count(*) FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE usename = 'healer' AND locktype = 'advisory'", "0")
+}
+
 func TestBusyTableIsLockedAtTheFirstStatementOfATransaction(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()

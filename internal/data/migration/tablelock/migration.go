@@ -35,6 +35,8 @@ type migration struct {
 	// nodes has the origin, and the other nodes to which there is a session.
 	nodes map[string]*node
 	calls sync.WaitGroup
+	// spent has the sessions that have done their work. None is used twice, because gates are known by process ID.
+	spent chan session
 	// room is the number of gates that each node can still take.
 	room int
 	// steers is set once the nodes have to be read. Most migrations only take their turn, and are spared that.
@@ -56,10 +58,15 @@ type migration struct {
 	request  int64
 	answer   string
 	answered time.Time
+	// told is the answer of the last look, and cost the time that the servers have taken for it.
+	told string
+	cost time.Duration
+	// drained is when the last request was granted; zero if a turn has failed since.
+	drained time.Time
 }
 
 func (m *migration) run(ctx context.Context, origin string) error {
-	s, err := connect(ctx, m.Servers[origin])
+	s, err := m.servers[origin].take(ctx)
 	if err != nil {
 		return err
 	}
@@ -68,15 +75,26 @@ func (m *migration) run(ctx context.Context, origin string) error {
 	m.origin = &node{session: s, name: origin}
 	m.nodes[origin] = m.origin
 	m.room = mostGates
+	m.spent = make(chan session, mostKept*len(m.servers))
 	for err == nil {
 		err = m.serve(ctx)
 	}
 	if !errors.Is(err, errEnded) {
 		return err
 	}
-	if !m.steers {
-		return nil
+	if m.steers {
+		if err := m.conclude(ctx); err != nil {
+			return err
+		}
 	}
+	for _, n := range m.nodes {
+		m.release(ctx, n)
+	}
+	return nil
+}
+
+// conclude opens the gates of a transaction that has ended, each when its time has come.
+func (m *migration) conclude(ctx context.Context) (err error) {
 	committed := m.asked.Status == "committed"
 	var end topology.LSN
 	if committed && m.build != nil {
@@ -85,7 +103,7 @@ func (m *migration) run(ctx context.Context, origin string) error {
 			return err
 		}
 	}
-	m.drop(m.origin)
+	m.release(ctx, m.origin)
 	if committed {
 		m.awaitApplied(ctx, end)
 	}
@@ -102,6 +120,33 @@ func (m *migration) leave(cancel func()) {
 	m.calls.Wait()
 	timer.Stop()
 	cancel()
+	close(m.spent)
+	for s := range m.spent {
+		s.server.idle.Put(s.conn)
+	}
+}
+
+// release is drop for a node whose work is done, and whose session can serve the next migration.
+func (m *migration) release(ctx context.Context, n *node) {
+	if n.keeper != nil && !n.state.Reusable {
+		m.drop(n)
+		return
+	}
+	delete(m.nodes, n.name)
+	m.calls.Go(func() { m.spend(n.session, n.reset(ctx)) })
+}
+
+// spend disposes of a session whose last statement has returned err.
+func (m *migration) spend(s session, err error) {
+	if err != nil {
+		s.close()
+		return
+	}
+	select {
+	case m.spent <- s:
+	default:
+		s.close()
+	}
 }
 
 // serve answers the transaction's next request, if there is one.
@@ -136,15 +181,18 @@ func (m *migration) say(answer string) {
 }
 
 // look gives the answer, and reads the requests and all nodes. The longer nothing changes, the longer it pauses first.
+// It also leaves the servers as much time as it has taken from them, because they have to do what it waits for.
 func (m *migration) look(ctx context.Context) error {
-	if !m.answered.IsZero() {
-		if err := postgres.Pause(ctx, min(time.Since(m.answered)/10, 100*time.Millisecond)); err != nil {
+	if m.answer == m.told && m.answer != "" {
+		if err := postgres.Pause(ctx, min(max(time.Since(m.answered)/10, m.cost), 100*time.Millisecond)); err != nil {
 			return err
 		}
 	}
+	defer func(began time.Time) { m.cost = time.Since(began) - m.origin.server.RoundTrip() }(time.Now())
 	if m.answer == "" {
 		m.say("slow " + m.origin.name)
 	}
+	m.told = m.answer
 	answer := m.answer
 	if i := slices.IndexFunc(m.lost, func(name string) bool { return !m.absent(name) }); i >= 0 {
 		answer = "lost " + m.lost[i]
@@ -220,7 +268,7 @@ func (m *migration) awaitApplied(ctx context.Context, end topology.LSN) {
 		for _, n := range m.nodes {
 			switch link := m.link(m.origin.name, n.name); {
 			case !slices.ContainsFunc(n.gates, func(g *gate) bool { return !g.ended.Load() }):
-				m.drop(n)
+				m.release(ctx, n)
 			case end != 0 && n.state.Progress[link] > end:
 				for _, g := range n.gates {
 					g.unwanted = true

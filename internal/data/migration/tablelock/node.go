@@ -4,10 +4,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 
-	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
 )
@@ -25,6 +23,8 @@ type node struct {
 // nodeState is the result of healer_ddl.steer_gates.
 type nodeState struct {
 	Outdated bool
+	// Reusable is false for the SQL of release 0.7, whose gatekeeper ends only with the agent's session.
+	Reusable bool
 	// Healing is set while a plan has taken over a link, and may need to read any table.
 	Healing bool
 	// Free counts the unused connections.
@@ -53,20 +53,20 @@ type call struct {
 }
 
 // outlastSQL keeps a statement running if the agent dies. The gatekeeper decides for how long.
-const outlastSQL = ` FROM set_config('client_connection_check_interval', '0', false)`
+const outlastSQL = ` FROM set_config('client_connection_check_interval', '0', true)`
 
-func start(ctx context.Context, running *sync.WaitGroup, server *postgres.Server, sql string, args ...any) *call {
+func (m *migration) start(ctx context.Context, on server, sql string, args ...any) *call {
 	c := &call{}
-	running.Go(func() {
+	m.calls.Go(func() {
 		defer c.ended.Store(true)
-		s, err := connect(ctx, server)
+		s, err := on.take(ctx)
 		if err != nil {
 			c.err = err
 			return
 		}
-		defer s.close()
 		c.pid.Store(s.conn.PID())
 		c.err = s.query(ctx, &c.found, sql+outlastSQL, args...)
+		m.spend(s, c.err)
 	})
 	return c
 }

@@ -43,6 +43,7 @@ type Service struct {
 	Woken func(node string)
 	Log   *slog.Logger
 
+	servers map[string]server
 	returns *returns
 }
 
@@ -50,12 +51,19 @@ type Service struct {
 func (s Service) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	s.returns = &returns{}
+	s.servers = map[string]server{}
+	for name, server := range s.Servers {
+		s.servers[name] = newServer(server)
+	}
 	all.Go(func() { s.returns.watch(ctx, s.Observation) })
 	for name := range s.Servers {
 		l := &listener{Service: s, origin: name}
 		all.Go(func() { l.run(ctx) })
 	}
 	all.Wait()
+	for _, server := range s.servers {
+		server.idle.Close()
+	}
 }
 
 // listener waits for the migrations of one node.
@@ -89,7 +97,7 @@ const listenSQL = `SELECT to_jsonb(EXISTS (SELECT FROM pg_proc p JOIN pg_namespa
 
 // listen serves the requests that are there, and keeps its session until the next request terminates it.
 func (l *listener) listen(ctx context.Context) error {
-	s, err := connect(ctx, l.Servers[l.origin])
+	s, err := l.servers[l.origin].connect(ctx)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"healer/internal/sql/db"
+	"healer/internal/sql/idle"
 	"healer/postgres"
 )
 
@@ -18,17 +19,50 @@ const answerWithin = 5 * time.Second
 // undefinedFunction is the SQLSTATE from a node that has the SQL of an earlier release.
 const undefinedFunction = "42883"
 
+// A deployment runs one migration after another, so their sessions are kept for a moment: enough for two gates.
+const (
+	keptFor  = 5 * time.Second
+	mostKept = 4
+)
+
+// resetSQL removes all that other sessions know a session by.
+const resetSQL = `SELECT pg_advisory_unlock_all(); SET idle_session_timeout = 0; RESET application_name`
+
+// server is a node's server, with the sessions that earlier migrations have left.
+type server struct {
+	*postgres.Server
+	idle *idle.Sessions
+}
+
+func newServer(s *postgres.Server) server {
+	return server{s, &idle.Sessions{For: keptFor, Most: mostKept, Hangup: postgres.Hangup}}
+}
+
 // session is a connection outside the pool, whose connections may all be waiting at a gate.
 type session struct {
-	server *postgres.Server
+	server server
 	conn   *pgconn.PgConn
 }
 
-func connect(ctx context.Context, server *postgres.Server) (session, error) {
+func (s server) connect(ctx context.Context) (session, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
-	conn, err := server.Session(ctx)
-	return session{server, conn}, err
+	conn, err := s.Session(ctx)
+	return session{s, conn}, err
+}
+
+// take is connect, but prefers an idle session.
+func (s server) take(ctx context.Context) (session, error) {
+	if conn := s.idle.Take(); conn != nil {
+		return session{s, conn}, nil
+	}
+	return s.connect(ctx)
+}
+
+func (s session) reset(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	defer cancel()
+	return s.conn.Exec(ctx, resetSQL).Close()
 }
 
 func (s session) close() { postgres.Hangup(s.conn) }
