@@ -121,6 +121,9 @@ func (d *Loop) Run(ctx context.Context, newer func() <-chan struct{}) {
 // true if the next pass should follow shortly, without waiting for a new observation.
 func (d *Loop) pass(ctx context.Context) (soon bool) {
 	w := d.Snapshot()
+	if d.Schemas.Settling() && len(w.Flows.Stopped()) == 0 {
+		return true
+	}
 	if !d.learn(ctx, w) {
 		d.Schemas.Refresh(ctx)
 		if !d.learn(ctx, w) {

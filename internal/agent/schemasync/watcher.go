@@ -16,6 +16,9 @@ const (
 	schemasHealed   = 2 * time.Second
 )
 
+// deploymentTakes is for how long a series of migrations is left to the event triggers that record it.
+const deploymentTakes = time.Minute
+
 // NewWatcher creates the watcher that finds differences between the nodes' schemas. The file at path stores the known
 // differences. If it is lost, the differences that exist at that time count as old ones.
 func NewWatcher(o drift.Options, c config.Schema, path string, log *slog.Logger) *drift.Watcher {
@@ -27,6 +30,9 @@ func NewWatcher(o drift.Options, c config.Schema, path string, log *slog.Logger)
 	o.Every = schemasReported
 	if c.Heal == config.HealSchema {
 		o.Every = schemasHealed
+	}
+	if c.Triggers {
+		o.Settle = deploymentTakes
 	}
 	o.Local = c.Local
 	o.Store = func(s drift.Baseline) {

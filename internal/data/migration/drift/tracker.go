@@ -1,7 +1,9 @@
 package drift
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"healer/internal/data/migration/catalog"
@@ -40,6 +42,7 @@ type nodeTracker struct {
 	asked, signed, listed time.Time
 	signCost              time.Duration
 	notBefore             time.Time
+	changes               series
 }
 
 type pulse struct {
@@ -60,6 +63,8 @@ type round struct {
 	Source
 	obs   topology.Observation
 	every time.Duration
+	// settle is Options.Settle.
+	settle time.Duration
 	// force reads the schema's hash unconditionally. relist reads the unpublished tables periodically.
 	force, relist bool
 }
@@ -68,7 +73,7 @@ type round struct {
 func (f *nodeTracker) look(ctx context.Context, r round, n topology.NodeState, end topology.LSN) (read bool, err error) {
 	now := time.Now()
 	force := r.force || f.schema == nil || n.Identity != f.identity
-	grown := end != f.end || now.Sub(f.asked) > idleEvery
+	grown := end != f.end || f.changes.ongoing || now.Sub(f.asked) > idleEvery
 	_, publishes := publicationsOf(r.obs, n)
 	unlisted := publishes && f.unpublished == nil
 	if !r.force && (now.Before(f.notBefore) || !force && !unlisted && (!grown && !r.relist || now.Sub(f.asked) < r.every)) {
@@ -87,12 +92,12 @@ func (f *nodeTracker) look(ctx context.Context, r round, n topology.NodeState, e
 	if err != nil {
 		return false, err
 	}
-	active := p.Activity != f.pulse.Activity
-	if !force && p == f.pulse {
+	active := p.Activity != f.pulse.Activity || f.changes.ongoing
+	if !force && !active && p == f.pulse {
 		f.end = end
 	} else if force || active || now.Sub(f.signed) > max(signEvery, signShare*f.signCost) {
-		read, err = f.readIfChanged(ctx, r, n.Name)
-		if err != nil {
+		read, err = f.readIfChanged(ctx, r, n.Name, force)
+		if err != nil || f.changes.ongoing && !force {
 			return false, err
 		}
 		f.identity, f.end, f.pulse = n.Identity, end, p
@@ -108,7 +113,7 @@ func (f *nodeTracker) look(ctx context.Context, r round, n topology.NodeState, e
 	return read, nil
 }
 
-func (f *nodeTracker) readIfChanged(ctx context.Context, r round, node string) (read bool, err error) {
+func (f *nodeTracker) readIfChanged(ctx context.Context, r round, node string, force bool) (read bool, err error) {
 	began := time.Now()
 	if f.schema != nil {
 		var sign string
@@ -116,12 +121,20 @@ func (f *nodeTracker) readIfChanged(ctx context.Context, r round, node string) (
 			return false, err
 		}
 		f.signed, f.signCost = began, max(0, time.Since(began)-r.Servers[node].RoundTrip())
+		f.changes.sign = cmp.Or(f.changes.sign, f.schema.Sign)
+		f.changes = f.changes.next(sign, began, r.every, r.settle)
+		if f.changes.ongoing && !force {
+			return false, nil
+		}
 		if sign == f.schema.Sign {
 			f.notBefore = began.Add(min(activeShare*f.signCost, longestPause))
 			return false, nil
 		}
 	}
 	schema, err := r.Schema(ctx, node, f.schema)
+	if errors.Is(err, catalog.ErrBusy) && f.schema != nil {
+		f.changes = f.changes.next("busy", time.Now(), r.every, r.settle) // the hash is about to change
+	}
 	if err != nil {
 		return false, err
 	}

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"healer/internal/concurrent/beat"
@@ -24,6 +25,8 @@ type Options struct {
 	End         func(node string) topology.LSN
 	// Every is the minimum time between two queries to a node that is being written to.
 	Every time.Duration
+	// Settle is for how long a schema that keeps changing is left unread. Reading it would slow the migrations down.
+	Settle time.Duration
 	// Baseline lists the problems that existed when the agent first saw the nodes. It is the value that was last passed to Store.
 	Baseline Baseline
 	Store    func(Baseline)
@@ -44,6 +47,8 @@ type Watcher struct {
 	latest map[string]*catalog.Snapshot
 	fresh  Report
 	ages   ages
+
+	settling atomic.Bool
 }
 
 // NewWatcher returns a Watcher that has not read anything yet.
@@ -81,6 +86,9 @@ func (w *Watcher) Latest() map[string]*catalog.Snapshot {
 // Changed receives a value when Latest has changed. It supports only one reader.
 func (w *Watcher) Changed() <-chan struct{} { return w.changed }
 
+// Settling reports whether Check is leaving a schema unread, because it keeps changing; see Options.Settle.
+func (w *Watcher) Settling() bool { return w.settling.Load() }
+
 // Lasting returns the problems that are not among the pre-existing ones and have existed for at least minAge.
 func (w *Watcher) Lasting(now time.Time) Report {
 	w.mu.Lock()
@@ -91,18 +99,25 @@ func (w *Watcher) Lasting(now time.Time) Report {
 func (w *Watcher) look(ctx context.Context, force bool) (unread []string, _ error) {
 	w.looking.Lock()
 	defer w.looking.Unlock()
-	r := round{Source: w.o.Source, obs: w.o.Observation(), every: w.o.Every, force: force, relist: len(w.fresh.Unpublished) > 0}
+	r := round{
+		Source: w.o.Source, obs: w.o.Observation(), every: w.o.Every, settle: w.o.Settle,
+		force: force, relist: len(w.fresh.Unpublished) > 0,
+	}
 	nodes := Comparable(r.obs)
 	read := make([]bool, len(nodes))
 	errs := parallel.Errors(nodes, func(i int, n topology.NodeState) (err error) {
 		read[i], err = w.trackers[n.Name].look(ctx, r, n, w.o.End(n.Name))
 		return err
 	})
+	settling := false
 	for i, n := range nodes {
+		changes := w.trackers[n.Name].changes
+		settling = settling || changes.ongoing && time.Since(changes.first) < r.settle
 		if errs[i] != nil {
 			unread = append(unread, n.Name)
 		}
 	}
+	w.settling.Store(settling)
 	if ctx.Err() != nil {
 		return unread, ctx.Err()
 	}
