@@ -129,7 +129,7 @@ BEGIN
 			coalesce(jsonb_object_agg(rel, mode), '{}') || coalesce(again, '{}') || coalesce(foreseen, '{}'),
 			author ->> 'role')
 		FROM healer_ddl.blocked() WHERE healer_ddl.has_other_writers(rel);
-	ELSIF able AND goes_on THEN
+	ELSIF able AND (goes_on OR cardinality(statements) > 1) THEN
 		PERFORM healer_ddl.lock_tables(foreseen, true);
 	END IF;
 	PERFORM healer_ddl.end_deadlocks(foreseen) WHERE healer_ddl.noted('agent') IS NOT NULL;

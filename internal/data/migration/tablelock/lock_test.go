@@ -175,8 +175,10 @@ func TestBusyTableIsLockedAtTheFirstStatementOfATransaction(t *testing.T) {
 	l.becomes("SELECT n_tup_upd > 0 FROM pg_stat_user_tables WHERE relname = 'item'", "t")
 	l.client("n1").must("BEGIN", "ALTER TABLE item ADD cents int", "UPDATE item SET cents = price * 100",
 		"ALTER TABLE item ALTER cents SET NOT NULL", "COMMIT")
+	l.Mesh.Link("n2", "n1").Delay(200 * time.Millisecond)
+	l.client("n1").must("ALTER TABLE item ADD unit text DEFAULT 'new'; UPDATE item SET unit = 'old'")
 	stop()
-	l.becomes("SELECT sum(cents) FROM item", "1500")
+	l.becomes("SELECT sum(cents) FROM item WHERE unit = 'old'", "1500")
 }
 
 func TestTwoMigrationsDoNotHangEachOther(t *testing.T) {
