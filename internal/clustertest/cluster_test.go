@@ -26,6 +26,7 @@ import (
 	"healer/internal/agent/tracing"
 	"healer/internal/command/reach"
 	"healer/internal/lab/localcluster"
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/setup/broker"
@@ -105,7 +106,7 @@ func newCluster(t *testing.T, opts localpg.Options, dsn func(*localpg.Server) st
 	cfg := config.Defaults()
 	cfg.Cluster = "test"
 	cfg.Detection.FlapAfter = 1000 // servers that are killed on purpose must not be held down
-	nodes := pgtest.Cluster(t, c.Mesh, localcluster.Options{})
+	nodes := agenttest.Cluster(t, c.Mesh, localcluster.Options{})
 	for _, a := range nodes.File().Nodes {
 		n := config.Node{Name: a.Node, DSN: a.DSN, Gossip: a.Gossip, API: a.API, NATS: config.NodeNATS{Client: a.NATS, Cluster: a.Route}}
 		if dsn != nil {

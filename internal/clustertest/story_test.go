@@ -15,6 +15,7 @@ import (
 	"healer/events/natsbus"
 	"healer/internal/command/words"
 	"healer/internal/lab/localcluster"
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/rules/runend"
@@ -64,8 +65,8 @@ func TestStoryOfACrash(t *testing.T) {
 	t.Parallel()
 	program := filepath.Join(t.TempDir(), "healer")
 	lab := pgtest.NewLab(t, localpg.Options{Links: true, Schema: []string{`CREATE TABLE item (id int PRIMARY KEY)`}})
-	lab.Must(pgtest.Build(program))
-	c := pgtest.Cluster(t, lab.Mesh, localcluster.Options{Program: program, Name: "app", Settings: "profile: hands_off\nlinks: {heal: auto}\n"})
+	lab.Must(agenttest.Build(program))
+	c := agenttest.Cluster(t, lab.Mesh, localcluster.Options{Program: program, Name: "app", Settings: "profile: hands_off\nlinks: {heal: auto}\n"})
 	lab.Must(c.StartAgents())
 	settled := func() error {
 		return errors.Join(c.Healthy(t.Context()), c.Reports(t.Context(), localcluster.Published))

@@ -17,6 +17,7 @@ import (
 	"healer/chaos/internal/chaoslab"
 	"healer/events"
 	"healer/internal/lab/localcluster"
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg/pgtest"
 )
 
@@ -34,7 +35,7 @@ type drill struct {
 func startDrill(t *testing.T, o chaoslab.Options) *drill {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "healer")
-	if err := pgtest.Build(program); err != nil {
+	if err := agenttest.Build(program); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

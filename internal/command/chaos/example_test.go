@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"testing"
 
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg/pgtest"
 )
 
@@ -14,7 +15,7 @@ import (
 func TestExample(t *testing.T) {
 	pgtest.Exhaustive(t)
 	program := filepath.Join(t.TempDir(), "healer")
-	if err := pgtest.Build(program); err != nil {
+	if err := agenttest.Build(program); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {

@@ -18,6 +18,7 @@ import (
 	"healer/events"
 	"healer/events/eventstest"
 	"healer/internal/command/demo/show"
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
@@ -27,7 +28,7 @@ func TestDemo(t *testing.T) {
 	pgtest.NeedsServers(t)
 	t.Parallel()
 	program := filepath.Join(t.TempDir(), "healer")
-	if err := pgtest.Build(program); err != nil {
+	if err := agenttest.Build(program); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
@@ -121,7 +122,7 @@ func TestDemoWithQuorum(t *testing.T) {
 	pgtest.NeedsServers(t)
 	pgtest.Exhaustive(t)
 	program := filepath.Join(t.TempDir(), "healer")
-	if err := pgtest.Build(program); err != nil {
+	if err := agenttest.Build(program); err != nil {
 		t.Fatal(err)
 	}
 	o := Defaults()

@@ -18,6 +18,7 @@ import (
 	"healer/internal/build"
 	"healer/internal/command/cli"
 	"healer/internal/command/doctor"
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
@@ -111,7 +112,7 @@ func TestDoctor(t *testing.T) {
 // examined is doctor's result for a mesh, with that exit code.
 func examined(t *testing.T, mesh *localpg.Mesh, code int) (f found) {
 	t.Helper()
-	file := pgtest.Unattended(t, mesh).Path()
+	file := agenttest.Unattended(t, mesh).Path()
 	text, err := os.ReadFile(file)
 	if err == nil {
 		err = os.WriteFile(file, append(text, "\nprofile: hands_off\nddl_triggers: true\n"...), 0o600)

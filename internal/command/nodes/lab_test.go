@@ -22,6 +22,7 @@ import (
 	"healer/internal/command/cli"
 	"healer/internal/command/nodes"
 	"healer/internal/lab/localcluster"
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/setup/engines"
@@ -71,7 +72,7 @@ func newLabAs(t *testing.T, o localpg.Options, role string) *lab {
 	})
 	l.Must(err)
 	t.Cleanup(func() { l.Must(broker.Shutdown(context.Background())) })
-	cluster := pgtest.Cluster(t, l.Mesh, localcluster.Options{Broker: broker.URL()})
+	cluster := agenttest.Cluster(t, l.Mesh, localcluster.Options{Broker: broker.URL()})
 	l.file = cluster.Path()
 	l.Must(cluster.File().With(func(a localcluster.Address) localcluster.Address {
 		a.DSN += role

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"healer/internal/lab/localcluster"
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
@@ -36,8 +37,8 @@ func newRewound(t *testing.T, settings string) *rewound {
 	s.Must(err)
 	t.Cleanup(remove)
 	s.bin, s.dir = programs.BinDir, dir
-	s.Must(pgtest.Build(filepath.Join(dir, "healer")))
-	s.cluster = pgtest.Cluster(t, s.Mesh, localcluster.Options{
+	s.Must(agenttest.Build(filepath.Join(dir, "healer")))
+	s.cluster = agenttest.Cluster(t, s.Mesh, localcluster.Options{
 		Program: filepath.Join(dir, "healer"), Settings: "profile: hands_off\nmode: auto\nddl_triggers: true\n" + settings,
 	})
 	s.file = s.cluster.Path()

@@ -19,6 +19,7 @@ import (
 	"healer/internal/command/recovery"
 	"healer/internal/command/repairs"
 	"healer/internal/command/verify"
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/internal/setup/engines"
@@ -46,7 +47,7 @@ func newLab(t *testing.T) *lab {
 func newLabWith(t *testing.T, opts localpg.Options) *lab {
 	t.Helper()
 	l := &lab{Lab: pgtest.NewLab(t, opts)}
-	l.file = pgtest.Unattended(t, l.Mesh).Path()
+	l.file = agenttest.Unattended(t, l.Mesh).Path()
 	l.withEngine(func(e *engine.Engine, node string) {
 		for _, peer := range l.Mesh.Names() {
 			if node != peer {

@@ -15,6 +15,7 @@ import (
 	"healer/internal/build"
 	"healer/internal/command/cli"
 	"healer/internal/command/verify"
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres"
@@ -50,7 +51,7 @@ func newRig(t *testing.T) *rig {
 		t.Cleanup(s.Close)
 		servers[n.Name()] = s
 	}
-	r.file = pgtest.Unattended(t, r.Mesh).Path()
+	r.file = agenttest.Unattended(t, r.Mesh).Path()
 	r.engine = native.New(engine.Options{Cluster: "app", Servers: servers, Log: slog.New(slog.DiscardHandler)})
 	t.Cleanup(r.engine.Close)
 	return r

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres/native"
@@ -58,7 +59,7 @@ func TestRepairDoesNotGetAheadOfASlot(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			r := &rig{Lab: pgtest.NewLab(t, localpg.Options{Engine: engine, Schema: []string{`create table account (id int primary key)`}})}
-			r.file = pgtest.Unattended(t, r.Mesh).Path()
+			r.file = agenttest.Unattended(t, r.Mesh).Path()
 			r.Exec("n3", `insert into account values (0); delete from account`) // an extension's origins start at different LSNs
 			r.CaughtUp()
 			r.disable("n1")
@@ -90,7 +91,7 @@ func TestRepairNeedsAnOutsiderThatStillSends(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
 	r := &rig{Lab: pgtest.NewLab(t, localpg.Options{Schema: []string{`create table account (id int primary key)`}})}
-	r.file = pgtest.Unattended(t, r.Mesh).Path()
+	r.file = agenttest.Unattended(t, r.Mesh).Path()
 	r.disable("n2")
 	r.Exec("n3", `insert into account values (1)`)
 	r.Must(r.Mesh.WaitCaughtUp(r.Context(), "n1", "n3"))

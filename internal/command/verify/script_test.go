@@ -18,6 +18,7 @@ import (
 	"healer/internal/command/repairs"
 	"healer/internal/command/verify"
 	"healer/internal/lab/localcluster"
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 	"healer/postgres"
@@ -91,7 +92,7 @@ func runScripts(t *testing.T, dir string) {
 				Schema: schema(), Tables: []string{"big", `"Odd Name"`, "empty", "loose", "other.part"},
 			})
 			env.Values["mesh"] = mesh
-			file := pgtest.Unattended(t, mesh).File()
+			file := agenttest.Unattended(t, mesh).File()
 			nobody := pgtest.Addr(t)
 			dead, stop := file.With(func(a localcluster.Address) localcluster.Address {
 				if a.Node == "n3" {

@@ -9,6 +9,7 @@ import (
 
 	"healer/internal/command/cli"
 	"healer/internal/command/verify"
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
@@ -18,7 +19,7 @@ import (
 func TestVerifyOfSpock(t *testing.T) {
 	t.Parallel()
 	mesh := pgtest.Mesh(t, localpg.Options{Engine: localpg.Spock, Schema: []string{`create table big (id int primary key, v text)`}})
-	file := pgtest.Unattended(t, mesh).Path()
+	file := agenttest.Unattended(t, mesh).Path()
 	exec := func(node, sql string) {
 		t.Helper()
 		if err := mesh.Exec(t.Context(), node, sql); err != nil {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
@@ -21,7 +22,7 @@ func TestRoundTrips(t *testing.T) {
 	const tables, most = 450, 60
 	mesh := pgtest.Mesh(t, localpg.Options{Schema: []string{fmt.Sprintf(`do $$ begin for i in 1..%d loop
 		execute format('create table t%%s (id int primary key, v int); insert into t%%1$s values (1, 1)', i); end loop; end $$`, tables)}})
-	file, trips := pgtest.Unattended(t, mesh).File().String(), new(localpg.Trips)
+	file, trips := agenttest.Unattended(t, mesh).File().String(), new(localpg.Trips)
 	for _, s := range mesh.Nodes() {
 		p := pgtest.Proxy(t, s.Addr())
 		p.Delay(40 * time.Millisecond)

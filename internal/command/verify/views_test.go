@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
@@ -20,7 +21,7 @@ func TestMaterializedViews(t *testing.T) {
 		CREATE MATERIALIZED VIEW staying AS TABLE repack.port`)
 	verify := func(words ...string) {
 		t.Helper()
-		said, err := exec.CommandContext(t.Context(), "healer", "verify", "--config", pgtest.Unattended(t, l.Mesh).Path()).CombinedOutput()
+		said, err := exec.CommandContext(t.Context(), "healer", "verify", "--config", agenttest.Unattended(t, l.Mesh).Path()).CombinedOutput()
 		for _, word := range words {
 			if word, absent := strings.CutPrefix(word, "!"); err != nil || strings.Contains(string(said), word) == absent {
 				t.Fatalf("%v; %q is said: %t\n%s", err, word, absent, said)

@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"healer/internal/lab/localcluster"
+	"healer/internal/lab/localcluster/agenttest"
 	"healer/internal/lab/localpg"
 	"healer/internal/lab/localpg/pgtest"
 )
@@ -41,7 +42,7 @@ var build = sync.OnceValue(func() (err error) {
 	if err != nil {
 		return err
 	}
-	return pgtest.Build(program(), "failpoints")
+	return agenttest.Build(program(), "failpoints")
 })
 
 // newCluster starts that many servers and their agents; settings are further lines of the
@@ -62,7 +63,7 @@ func newCluster(t *testing.T, nodes int, settings ...string) *cluster {
 		c.exec(n, `select pg_create_logical_replication_slot('`+allSlot+`', 'pgoutput')`)
 	}
 	c.exec(laggard, `select pg_create_logical_replication_slot('`+ownSlot+`', 'pgoutput')`)
-	c.nodes = pgtest.Cluster(t, c.Mesh, localcluster.Options{
+	c.nodes = agenttest.Cluster(t, c.Mesh, localcluster.Options{
 		Program: program(), Settings: strings.Join(settings, "\n"), Env: []string{"HEALER_FAILPOINT=" + c.failpoint},
 	})
 	t.Cleanup(func() {

@@ -1,4 +1,6 @@
-package pgtest
+// Package agenttest gives tests a cluster with agents. It is apart from pgtest, so that a test which needs only servers
+// does not have to link the agents' HTTP client.
+package agenttest
 
 import (
 	"context"
@@ -10,7 +12,11 @@ import (
 
 	"healer/internal/lab/localcluster"
 	"healer/internal/lab/localpg"
+	"healer/internal/lab/localpg/pgtest"
 )
+
+// tailLines is how much of each agent's log a failed test shows.
+const tailLines = 80
 
 // Cluster gives a mesh its configuration file and its agents, which end with the test and are not
 // started yet. A failed test shows their logs.
@@ -22,7 +28,7 @@ func Cluster(tb testing.TB, mesh *localpg.Mesh, o localcluster.Options) *localcl
 	}
 	tb.Cleanup(func() {
 		if tb.Failed() && o.Program != "" {
-			tb.Log(c.Tails(2 * tailLines))
+			tb.Log(c.Tails(tailLines))
 		}
 		if err := c.Close(); err != nil {
 			tb.Errorf("close: %v", err)
@@ -34,7 +40,7 @@ func Cluster(tb testing.TB, mesh *localpg.Mesh, o localcluster.Options) *localcl
 // Unattended is the cluster for a test of commands: nobody answers for its agents or for NATS.
 func Unattended(tb testing.TB, mesh *localpg.Mesh) *localcluster.Cluster {
 	tb.Helper()
-	return Cluster(tb, mesh, localcluster.Options{Broker: "nats://" + Addr(tb)})
+	return Cluster(tb, mesh, localcluster.Options{Broker: "nats://" + pgtest.Addr(tb)})
 }
 
 // Build builds the healer program with these build tags. It compiles as `make build` does, so it finds
