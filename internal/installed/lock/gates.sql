@@ -168,7 +168,7 @@ BEGIN
 END $$;
 
 -- Is the gatekeeper of a migration that will arrive under a replication origin. It ends when the agent's session no
--- longer steers. The gates that its flags have sealed get five seconds more, because the migration may be on its way.
+-- longer steers. The gates that its flags have sealed get five seconds more, as the migration may be on its way.
 CREATE OR REPLACE FUNCTION healer_ddl.keep_gates(migration text, origin text, agent integer) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET application_name = ''
 SET plan_cache_mode = force_generic_plan AS $$
@@ -189,7 +189,7 @@ BEGIN
 				SELECT array_agg(pid) AS pids, bool_or(NOT taken) AS needed,
 					array_agg(rel) FILTER (WHERE NOT (kept OR taken)) AS new
 				INTO g FROM healer_ddl.gates() t WHERE t.migration = keep_gates.migration;
-				SELECT bool_or(healer_ddl.is_flag(objid, 'steers') AND classid::integer = hashtext(migration)) AS steers,
+				SELECT bool_or(healer_ddl.is_flag(objid, 'steers') AND classid = hashtext(migration)::oid) AS steers,
 					array_agg(classid::integer) FILTER (WHERE healer_ddl.is_flag(objid, 'sealed')) AS sealed
 				INTO flags FROM pg_locks WHERE pid = agent AND locktype = 'advisory';
 				IF flags.steers THEN
