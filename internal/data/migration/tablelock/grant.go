@@ -59,6 +59,9 @@ func (m *migration) grant(ctx context.Context, requested []table) error {
 		if time.Since(began) > turn {
 			turn *= 2
 		}
+		if err := m.rest(ctx); err != nil {
+			return err
+		}
 	}
 }
 
@@ -175,7 +178,7 @@ func (m *migration) join(ctx context.Context, names []string) (answer string) {
 		if n, _ := m.Observation().Node(name); !n.Reachable {
 			return errAgain
 		}
-		sessions[i], err = m.servers[name].take(ctx)
+		sessions[i], err = m.servers[name].take(ctx, m.servers[name].steering)
 		return err
 	})
 	for i, name := range names {

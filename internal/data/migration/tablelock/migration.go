@@ -19,6 +19,8 @@ const (
 	arriveWithin = 30 * time.Second
 	// leaveWithin is a little more than the time for which a gatekeeper outlasts the agent's session.
 	leaveWithin = 6 * time.Second
+	// lookEvery is how often the servers are read while nothing is expected of them.
+	lookEvery = 100 * time.Millisecond
 )
 
 // errEnded says that the transaction has ended, or that another agent serves it.
@@ -41,6 +43,8 @@ type migration struct {
 	room int
 	// steers is set once the nodes have to be read. Most migrations only take their turn, and are spared that.
 	steers bool
+	// steered is when they were last read; zero if a gate has had to open since.
+	steered time.Time
 	// lost has the nodes on which a sealed gate has opened.
 	lost []string
 
@@ -66,7 +70,7 @@ type migration struct {
 }
 
 func (m *migration) run(ctx context.Context, origin string) error {
-	s, err := m.servers[origin].take(ctx)
+	s, err := m.servers[origin].take(ctx, m.servers[origin].steering)
 	if err != nil {
 		return err
 	}
@@ -75,7 +79,7 @@ func (m *migration) run(ctx context.Context, origin string) error {
 	m.origin = &node{session: s, name: origin}
 	m.nodes[origin] = m.origin
 	m.room = mostGates
-	m.spent = make(chan session, mostKept*len(m.servers))
+	m.spent = make(chan session, (mostSteering+mostCalling)*len(m.servers))
 	for err == nil {
 		err = m.serve(ctx)
 	}
@@ -122,7 +126,7 @@ func (m *migration) leave(cancel func()) {
 	cancel()
 	close(m.spent)
 	for s := range m.spent {
-		s.server.idle.Put(s.conn)
+		s.home.Put(s.conn)
 	}
 }
 
@@ -151,7 +155,10 @@ func (m *migration) spend(s session, err error) {
 
 // serve answers the transaction's next request, if there is one.
 func (m *migration) serve(ctx context.Context) error {
-	if err := m.look(ctx); err != nil {
+	if err := m.rest(ctx); err != nil {
+		return err
+	}
+	if err := m.look(ctx, lookEvery); err != nil {
 		return err
 	}
 	all := m.asked.Tables
@@ -180,14 +187,17 @@ func (m *migration) say(answer string) {
 	}
 }
 
-// look gives the answer, and reads the requests and all nodes. The longer nothing changes, the longer it pauses first.
-// It also leaves the servers as much time as it has taken from them, because they have to do what it waits for.
-func (m *migration) look(ctx context.Context) error {
-	if m.answer == m.told && m.answer != "" {
-		if err := postgres.Pause(ctx, min(max(time.Since(m.answered)/10, m.cost), 100*time.Millisecond)); err != nil {
-			return err
-		}
+// rest pauses before a look, the longer the older the answer is. It also leaves the servers as much time as the last look
+// has taken from them, because they have to do what it waits for.
+func (m *migration) rest(ctx context.Context) error {
+	if m.answer != m.told || m.answer == "" {
+		return nil
 	}
+	return postgres.Pause(ctx, min(max(time.Since(m.answered)/10, m.cost, 5*time.Millisecond), lookEvery))
+}
+
+// look gives the answer and reads the requests, and also all nodes unless their states are younger than maxAge.
+func (m *migration) look(ctx context.Context, maxAge time.Duration) error {
 	defer func(began time.Time) { m.cost = time.Since(began) - m.origin.server.RoundTrip() }(time.Now())
 	if m.answer == "" {
 		m.say("slow " + m.origin.name)
@@ -205,10 +215,10 @@ func (m *migration) look(ctx context.Context) error {
 	if m.asked.Status != "in progress" {
 		return errEnded
 	}
-	if !m.steers {
+	m.open(func(g *gate) bool { return !m.wants(g.Request) })
+	if !m.steers || time.Since(m.steered) < maxAge {
 		return nil
 	}
-	m.open(func(g *gate) bool { return !m.wants(g.Request) })
 	return m.steer(ctx)
 }
 
@@ -220,13 +230,17 @@ func (m *migration) wants(request int64) bool {
 func (m *migration) open(which func(*gate) bool) {
 	for _, n := range m.nodes {
 		for _, g := range n.gates {
-			g.unwanted = g.unwanted || which(g)
+			if which(g) {
+				g.unwanted = true
+				m.steered = time.Time{}
+			}
 		}
 	}
 }
 
 // steer steers all nodes, and drops those that fail. Only the origin's failure is an error.
 func (m *migration) steer(ctx context.Context) error {
+	m.steered = time.Now()
 	nodes := slices.Collect(maps.Values(m.nodes))
 	for i, err := range parallel.Errors(nodes, func(_ int, n *node) error { return n.steer(ctx, m.asked.Name) }) {
 		n := nodes[i]
@@ -264,7 +278,9 @@ func (m *migration) awaitApplied(ctx context.Context, end topology.LSN) {
 		if postgres.Pause(ctx, min(time.Since(committed)/10+10*time.Millisecond, time.Second)) != nil {
 			return
 		}
-		_ = m.steer(ctx) // the origin is not among the nodes
+		if time.Since(m.steered) > lookEvery {
+			_ = m.steer(ctx) // the origin is not among the nodes
+		}
 		for _, n := range m.nodes {
 			switch link := m.link(m.origin.name, n.name); {
 			case !slices.ContainsFunc(n.gates, func(g *gate) bool { return !g.ended.Load() }):

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
+	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
 )
@@ -59,7 +61,7 @@ func (m *migration) start(ctx context.Context, on server, sql string, args ...an
 	c := &call{}
 	m.calls.Go(func() {
 		defer c.ended.Store(true)
-		s, err := on.take(ctx)
+		s, err := on.take(ctx, on.calling)
 		if err != nil {
 			c.err = err
 			return
@@ -101,6 +103,22 @@ func (n *node) steer(ctx context.Context, migration string) error {
 	}
 	n.state = nodeState{}
 	return n.ask(ctx, &n.state, steerSQL, migration, array(unwanted), array(sealed))
+}
+
+const progressSQL = `SELECT jsonb_object_agg(external_id, remote_lsn) FROM pg_show_replication_origin_status()
+	WHERE external_id IS NOT NULL`
+
+// awaitProgress returns when a link is beyond an LSN, or the next look is due. Polling by steer would slow the apply
+// worker down, except on a far server, where round trips cost more.
+func (n *node) awaitProgress(ctx context.Context, link string, beyond topology.LSN) {
+	began := time.Now()
+	var progress map[string]topology.LSN
+	for time.Since(began) < lookEvery && !n.server.Far() {
+		if n.ask(ctx, &progress, progressSQL) != nil || progress[link] > beyond {
+			return // steer meets the error too
+		}
+		_ = postgres.Pause(ctx, time.Since(began)/10+time.Millisecond) // ask checks ctx
+	}
 }
 
 // obstacle says why clients may still be writing a table that has a gate; "" if none can.

@@ -62,7 +62,8 @@ func (s Service) Run(ctx context.Context) {
 	}
 	all.Wait()
 	for _, server := range s.servers {
-		server.idle.Close()
+		server.steering.Close()
+		server.calling.Close()
 	}
 }
 
@@ -81,9 +82,15 @@ type listener struct {
 func (l *listener) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		const terminated = "57P01"
-		if !l.Serves(l.origin) || !postgres.Is(l.listen(ctx), terminated) {
-			_ = postgres.Pause(ctx, time.Second/2) // the loop checks ctx
+		began := time.Now()
+		var pause time.Duration
+		switch {
+		case !l.Serves(l.origin) || !postgres.Is(l.listen(ctx), terminated):
+			pause = time.Second / 2
+		case l.origin != l.Self:
+			pause = headStart - time.Since(began) // or each of a deployment's migrations would cost a login of each agent
 		}
+		_ = postgres.Pause(ctx, pause) // the loop checks ctx
 	}
 	l.migrations.Wait()
 }

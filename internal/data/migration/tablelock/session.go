@@ -19,10 +19,11 @@ const answerWithin = 5 * time.Second
 // undefinedFunction is the SQLSTATE from a node that has the SQL of an earlier release.
 const undefinedFunction = "42883"
 
-// A deployment runs one migration after another, so their sessions are kept for a moment: enough for two gates.
+// A deployment runs one migration after another, so their sessions are kept for a moment.
 const (
-	keptFor  = 5 * time.Second
-	mostKept = 4
+	keptFor      = 5 * time.Second
+	mostSteering = 2
+	mostCalling  = 10
 )
 
 // resetSQL removes all that other sessions know a session by.
@@ -31,32 +32,41 @@ const resetSQL = `SELECT pg_advisory_unlock_all(); SET idle_session_timeout = 0;
 // server is a node's server, with the sessions that earlier migrations have left.
 type server struct {
 	*postgres.Server
-	idle *idle.Sessions
+	// Those of gates and gatekeepers are kept apart, because a session has to compile and plan whatever it runs.
+	steering, calling *idle.Sessions
 }
 
 func newServer(s *postgres.Server) server {
-	return server{s, &idle.Sessions{For: keptFor, Most: mostKept, Hangup: postgres.Hangup}}
+	return server{
+		Server:   s,
+		steering: &idle.Sessions{For: keptFor, Most: mostSteering, Hangup: postgres.Hangup},
+		calling:  &idle.Sessions{For: keptFor, Most: mostCalling, Hangup: postgres.Hangup},
+	}
 }
 
 // session is a connection outside the pool, whose connections may all be waiting at a gate.
 type session struct {
 	server server
 	conn   *pgconn.PgConn
+	// home keeps it after its work.
+	home *idle.Sessions
 }
 
 func (s server) connect(ctx context.Context) (session, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
 	conn, err := s.Session(ctx)
-	return session{s, conn}, err
+	return session{server: s, conn: conn}, err
 }
 
 // take is connect, but prefers an idle session.
-func (s server) take(ctx context.Context) (session, error) {
-	if conn := s.idle.Take(); conn != nil {
-		return session{s, conn}, nil
+func (s server) take(ctx context.Context, from *idle.Sessions) (session, error) {
+	if conn := from.Take(); conn != nil {
+		return session{s, conn, from}, nil
 	}
-	return s.connect(ctx)
+	taken, err := s.connect(ctx)
+	taken.home = from
+	return taken, err
 }
 
 func (s session) reset(ctx context.Context) error {

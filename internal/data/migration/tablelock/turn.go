@@ -38,7 +38,7 @@ func (t turn) leavesOut() bool {
 // await gives the answers of obstacle until that has none.
 func (t turn) await(ctx context.Context, obstacle func() string) error {
 	for {
-		if err := t.look(ctx); err != nil {
+		if err := t.look(ctx, 0); err != nil {
 			return err
 		}
 		if !t.wants(t.request) {
@@ -54,6 +54,9 @@ func (t turn) await(ctx context.Context, obstacle func() string) error {
 		t.say(answer)
 		if !t.deadline.IsZero() && time.Now().After(t.deadline) {
 			return errAgain
+		}
+		if err := t.rest(ctx); err != nil {
+			return err
 		}
 	}
 }
@@ -85,6 +88,7 @@ func (t turn) drain(ctx context.Context) error {
 					word = "busy"
 				}
 				last = progress
+				to.awaitProgress(ctx, link, ends[i])
 				return fmt.Sprint(word, " ", from.name, " ", to.name)
 			}
 		}

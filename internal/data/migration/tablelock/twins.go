@@ -16,6 +16,9 @@ func (m *migration) grantTurn(ctx context.Context) error {
 		if err := m.awaitTwins(ctx); !errors.Is(err, errAgain) {
 			return err
 		}
+		if err := m.rest(ctx); err != nil {
+			return err
+		}
 	}
 }
 
