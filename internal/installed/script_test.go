@@ -12,13 +12,14 @@ import (
 func TestVersionRisesWithTheCode(t *testing.T) {
 	t.Parallel()
 	digests := map[int]string{
-		3: "2c76b9a63623",
-		4: "b4bf884faf4d",
-		5: "514cdea5bbb4",
-		6: "935c89d71ed2",
-		7: "6e9822a84351",
-		8: "1887b9ce058b",
-		9: "3912fb512073",
+		3:  "2c76b9a63623",
+		4:  "b4bf884faf4d",
+		5:  "514cdea5bbb4",
+		6:  "935c89d71ed2",
+		7:  "6e9822a84351",
+		8:  "1887b9ce058b",
+		9:  "3912fb512073",
+		10: "fc875dcac01f",
 	}
 	digest := fmt.Sprintf("%.6x", sha256.Sum256([]byte(bare(template()))))
 	if digests[Version] != digest {

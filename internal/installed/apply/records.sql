@@ -127,7 +127,8 @@ BEGIN
 END $$;
 
 -- Reports whether it has run a statement.
-CREATE OR REPLACE FUNCTION healer_ddl.apply_record(r jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.apply_record(r jsonb) RETURNS boolean LANGUAGE plpgsql
+SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
 	ran boolean := false;
 	loans text;

@@ -16,7 +16,7 @@ SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on
 SET TimeZone = 'UTC' SET DateStyle = 'ISO, MDY' SET IntervalStyle = 'postgres' SET extra_float_digits = 3
 SET bytea_output = 'hex' SET lc_monetary = 'C' SET xmloption = 'content' SET array_nulls = on
 SET transform_null_equals = off SET default_table_access_method = 'heap' SET check_function_bodies = off
-SET enable_seqscan = on SET row_security = on AS $$
+SET enable_seqscan = on SET row_security = on SET plan_cache_mode = auto AS $$
 DECLARE
 	once text := format('healer_ddl.%I', 'run_' || pg_current_xact_id());
 	made regprocedure;

@@ -101,9 +101,11 @@ BEGIN
 			i := copied;
 		ELSE
 			depth := depth + CASE c WHEN 40 THEN 1 WHEN 41 THEN -1 ELSE 0 END;
-			EXIT WHEN c = 59 AND depth = 0
-				AND array_to_string(code, '') || convert_from(substr(source, copied + 1, i - copied), encoding)
+			IF c = 59 AND depth = 0 THEN
+				plain := array_to_string(code, '') || convert_from(substr(source, copied + 1, i - copied), encoding);
+				EXIT WHEN NOT healer_ddl.mentions(plain, 'atomic') OR plain
 					!~* '^\s*create\s+(or\s+replace\s+)?(function|procedure)\M.*\mbegin\s+atomic\M(?!(.*;)?\s*end\s*$)';
+			END IF;
 			i := i + 1;
 		END IF;
 	END LOOP;
@@ -115,6 +117,12 @@ BEGIN
 			'("[^"]*")| +( )', '\1\2', 'g')),
 		i + 1);
 END $$;
+
+-- Whether a text has a word in any letter case. It spares most statements a pattern for a rare one: a session keeps
+-- only 32 compiled patterns, so it has to compile each anew for every statement.
+CREATE OR REPLACE FUNCTION healer_ddl.mentions(code text, word text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+	SELECT strpos(lower(code COLLATE "C"), word) > 0
+$$;
 
 -- The name, perhaps with its schema, that follows the first match of a pattern in a statement's code.
 CREATE OR REPLACE FUNCTION healer_ddl.name_after(code text, pattern text) RETURNS text LANGUAGE sql IMMUTABLE AS $$

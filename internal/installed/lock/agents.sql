@@ -6,11 +6,13 @@ CREATE OR REPLACE FUNCTION healer_ddl.requesters() RETURNS TABLE (id xid, owner 
 LANGUAGE plpgsql AS $$
 BEGIN
 	RETURN QUERY WITH l AS MATERIALIZED (SELECT * FROM pg_locks
-		WHERE locktype IN ('advisory', 'transactionid') AND granted OR healer_ddl.backs_request(relation, mode))
+		WHERE CASE locktype WHEN 'transactionid' THEN granted
+			WHEN 'advisory' THEN granted AND healer_ddl.is_flag(objid, 'requester')
+			ELSE healer_ddl.backs_request(relation, mode) END)
 	SELECT x.transactionid, x.virtualtransaction, x.pid, bool_or(held.mode <> 'ShareLock')
 	FROM l x JOIN l flag USING (virtualtransaction)
 	JOIN l held ON (held.virtualtransaction, held.database) = (x.virtualtransaction, flag.database)
-	WHERE healer_ddl.is_flag(flag.objid, 'requester') AND flag.classid::text = x.transactionid::text
+	WHERE flag.classid::text = x.transactionid::text
 		AND flag.database = (SELECT oid FROM pg_database WHERE datname = current_database())
 		AND CASE WHEN held.relation IS NOT NULL
 			THEN held.mode = 'ShareLock' OR healer_ddl.is_replicated(held.relation) END

@@ -74,8 +74,8 @@ BEGIN
 	END IF;
 	PERFORM set_config('application_name', 'healer: gate ' || migration, true);
 	PERFORM healer_ddl.raise_flag('gate', rel::oid::integer);
-	FOR attempt IN 1..30 LOOP
-		PERFORM pg_sleep(0.01 * attempt), pg_stat_clear_snapshot();
+	FOR attempt IN 1..45 LOOP
+		PERFORM pg_sleep(0.005 * attempt), pg_stat_clear_snapshot();
 		CONTINUE WHEN NOT EXISTS (SELECT FROM healer_ddl.gates(pg_backend_pid()) WHERE kept OR taken);
 		PERFORM healer_ddl.lock_here(rel,
 			CASE WHEN readable THEN 'LOCK ONLY %s IN EXCLUSIVE MODE' ELSE 'LOCK ONLY %s' END);
@@ -167,6 +167,13 @@ BEGIN
 	RETURN busy;
 END $$;
 
+-- A digest of the locks that a gatekeeper acts on. It is much cheaper than gates().
+CREATE OR REPLACE FUNCTION healer_ddl.lock_digest() RETURNS bigint LANGUAGE plpgsql AS $$
+BEGIN
+	RETURN (SELECT sum(hash_record(ROW(pid, relation, classid, objid, waitstart))) FROM pg_lock_status()
+		WHERE NOT granted OR locktype = 'advisory');
+END $$;
+
 -- Is the gatekeeper of a migration that will arrive under a replication origin. It ends when the agent's session no
 -- longer steers. The gates that its flags have sealed get five seconds more, as the migration may be on its way.
 CREATE OR REPLACE FUNCTION healer_ddl.keep_gates(migration text, origin text, agent integer) RETURNS void
@@ -178,6 +185,8 @@ DECLARE
 	busy timestamptz := clock_timestamp();
 	sealed integer[] := '{}';
 	holds boolean := false;
+	digest bigint;
+	due timestamptz;
 	flags record;
 	g record;
 BEGIN
@@ -185,6 +194,7 @@ BEGIN
 	LOOP
 		BEGIN
 			LOOP
+				digest := healer_ddl.lock_digest();
 				PERFORM pg_stat_clear_snapshot();
 				SELECT array_agg(pid) AS pids, bool_or(NOT taken) AS needed,
 					array_agg(rel) FILTER (WHERE NOT (kept OR taken)) AS new
@@ -209,7 +219,11 @@ BEGIN
 				IF g.pids IS NOT NULL AND healer_ddl.tend_gates(migration, origin, g.pids, sealed, outranks) THEN
 					busy := clock_timestamp();
 				END IF;
-				PERFORM pg_sleep(least(extract(epoch FROM clock_timestamp() - busy) / 10 + 0.002, 0.03));
+				due := clock_timestamp() + least(clock_timestamp() - busy, '100 ms');
+				LOOP
+					PERFORM pg_sleep(least(extract(epoch FROM clock_timestamp() - busy) / 50 + 0.002, 0.03));
+					EXIT WHEN clock_timestamp() > due OR healer_ddl.lock_digest() IS DISTINCT FROM digest;
+				END LOOP;
 			END LOOP;
 			-- only a rollback releases a table
 			RAISE SQLSTATE 'HL000';

@@ -109,11 +109,13 @@ CREATE OR REPLACE FUNCTION healer_ddl.needs_of(s healer_ddl.statement, author js
 RETURNS TABLE (rel oid, mode text, needed boolean) LANGUAGE plpgsql AS $$
 DECLARE
 	effect record := healer_ddl.effect_of(s);
-	member text[] := parse_ident(
-		healer_ddl.name_after(s.code, '^\w+ (?:or replace )?(?:trigger|policy)\M ?(?:if exists\M ?)?'), false);
+	member text[];
 BEGIN
-	IF effect.mode IS NULL OR s.code ~* '\m(repack_trigger|index_\d+)\M' AND healer_ddl.is_repacking('{repack}') THEN
+	IF effect.mode IS NULL OR healer_ddl.is_repacking('{repack}') AND s.code ~* '\m(repack_trigger|index_\d+)\M' THEN
 		RETURN;
+	ELSIF healer_ddl.settings() -> 'local' <> '[]' THEN
+		member := parse_ident(
+			healer_ddl.name_after(s.code, '^\w+ (?:or replace )?(?:trigger|policy)\M ?(?:if exists\M ?)?'), false);
 	END IF;
 	RETURN QUERY WITH named AS MATERIALIZED (
 			SELECT * FROM healer_ddl.named_tables(s, author) t WHERE NOT healer_ddl.switches_local(s, t.rel)

@@ -90,7 +90,7 @@ $$;
 -- query string, and for what an earlier attempt with the same first statement has failed to lock. If the transaction
 -- goes on, even a harmless statement asks for its tables, because a later one could not.
 CREATE OR REPLACE FUNCTION healer_ddl.lock_before(s healer_ddl.statement, nested boolean) RETURNS void
-LANGUAGE plpgsql SET jit = off AS $$
+LANGUAGE plpgsql SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
 	author jsonb := healer_ddl.author();
 	able boolean := healer_ddl.can_protect(author ->> 'role');

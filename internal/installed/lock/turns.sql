@@ -63,7 +63,7 @@ $$;
 -- Tells an agent whether this node has a twin of another node's migration: running, or ran within the last hour.
 -- A session can show any number, so it counts only for the role that has logged in.
 CREATE OR REPLACE FUNCTION healer_ddl.twin(attempt bigint, login name) RETURNS jsonb LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
 	-- The locks are read first, or a commit in between would hide it.
 	PERFORM FROM pg_locks JOIN pg_stat_activity USING (pid)

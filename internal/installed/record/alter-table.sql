@@ -47,10 +47,10 @@ LANGUAGE plpgsql AS $$
 DECLARE
 	after jsonb := healer_ddl.shape(rel);
 	rewritten boolean := coalesce(before -> 'files' <> after -> 'files', false);
-	partition regclass := healer_ddl.resolve(
-		healer_ddl.name_after(s.code, '\m(?:attach|detach) partition ?'), healer_ddl.author());
-	logged boolean := s.code ~* '\mset logged\M' AND rewritten;
-	unlogged boolean := s.code ~* '\mset unlogged\M' AND rewritten;
+	partition regclass := CASE WHEN healer_ddl.mentions(s.code, 'partition') THEN healer_ddl.resolve(
+		healer_ddl.name_after(s.code, '\m(?:attach|detach) partition ?'), healer_ddl.author()) END;
+	logged boolean := rewritten AND s.code ~* '\mset logged\M';
+	unlogged boolean := rewritten AND s.code ~* '\mset unlogged\M';
 	-- USING allows no subquery, so migrations make temporary functions for it.
 	-- The other nodes get them for this statement.
 	helpers regprocedure[] := ARRAY(

@@ -76,7 +76,8 @@ CREATE OR REPLACE FUNCTION healer_ddl.switches_local(s healer_ddl.statement, rel
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
 	pattern constant text := '^[^,]*\m(?:enable|disable) (?:always |replica )?(trigger|rule) ?((?:"[^"]*")+|[^\s",]+)$';
-	words text[] := regexp_match(s.code, pattern, 'i');
+	words text[] := CASE WHEN healer_ddl.mentions(s.code, 'enable') OR healer_ddl.mentions(s.code, 'disable')
+		THEN regexp_match(s.code, pattern, 'i') END;
 	named name := (parse_ident(words[2], false))[1];
 BEGIN
 	IF lower(words[1]) = 'trigger' THEN

@@ -5,12 +5,13 @@
 -- the whole server fire none.
 CREATE OR REPLACE FUNCTION healer_ddl.fires(code text, tag text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
 	SELECT CASE WHEN tag = 'SELECT INTO' THEN code ~* '^(select|with|\().*(?<!\m(insert|merge) )\minto\M'
-		ELSE code ~* ('^' || split_part(tag, ' ', 1) || '\M')
-			AND code !~* '^(create|alter|drop) '
-				'(role|user(?! mapping (for|if)\M)|group|database|tablespace|event trigger|system)\M'
-			AND code !~* '^(comment|security label( for \S+)?) on (role|database|tablespace|event trigger)\M'
-			AND code !~* '^(grant|revoke)\M(?!.*\mon\M)'
-			AND code !~* '^(grant|revoke)\M.*\mon (database|tablespace|parameter) (?!(to|from)\M|,)' END
+		WHEN code ~* ('^' || split_part(tag, ' ', 1) || '\M') IS NOT TRUE THEN false
+		WHEN tag IN ('COMMENT', 'SECURITY LABEL')
+			THEN code !~* '^(comment|security label( for \S+)?) on (role|database|tablespace|event trigger)\M'
+		WHEN tag IN ('GRANT', 'REVOKE')
+			THEN code ~* '\mon\M' AND code !~* '\mon (database|tablespace|parameter) (?!(to|from)\M|,)'
+		ELSE code !~* '^(create|alter|drop) '
+			'(role|user(?! mapping (for|if)\M)|group|database|tablespace|event trigger|system)\M' END
 $$;
 
 -- The next statement from an offset on that fits the tag.

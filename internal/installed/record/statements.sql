@@ -24,7 +24,7 @@ $$;
 CREATE OR REPLACE FUNCTION healer_ddl.custom_settings(sql text) RETURNS jsonb LANGUAGE sql STABLE AS $$
 	SELECT coalesce(jsonb_strip_nulls(jsonb_object_agg(found[1], current_setting(found[1], true))), '{}')
 	FROM regexp_matches(sql, 'current_setting\s*\(\s*''(\w+(?:\.\w+)+)''', 'gi') m(found)
-	WHERE sql ~* '^alter\s+table\M' AND found[1] !~* '^healer'
+	WHERE healer_ddl.mentions(sql, 'current_setting') AND sql ~* '^alter\s+table\M' AND found[1] !~* '^healer'
 		AND lower(found[1]) NOT IN (SELECT lower(s.name) FROM pg_settings s)
 $$;
 
@@ -51,7 +51,7 @@ DECLARE
 	model oid;
 	migration text;
 BEGIN
-	IF tag = 'CREATE TABLE' THEN
+	IF tag = 'CREATE TABLE' AND pg_my_temp_schema() <> 0 THEN
 		model := healer_ddl.resolve(
 			healer_ddl.name_after(s.code, '^create [^(]*\((?:.*, ?)? ?like ?'), healer_ddl.author());
 	END IF;
@@ -134,7 +134,7 @@ END $$;
 
 -- Records any statement but a DROP. state is the result of prepare().
 CREATE OR REPLACE FUNCTION healer_ddl.record_end(s healer_ddl.statement, tag text, state jsonb) RETURNS void
-LANGUAGE plpgsql AS $$
+LANGUAGE plpgsql SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
 	author jsonb := healer_ddl.author();
 	c record;

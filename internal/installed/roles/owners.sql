@@ -49,6 +49,7 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.with_session_user(sql text) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
 	pattern text := CASE
+		WHEN NOT healer_ddl.mentions(sql, 'session_user') THEN NULL
 		WHEN sql ~* '^(grant|revoke|drop\s+owned|alter\s+default)\M' THEN '(?<![".])\msession_user\M'
 		WHEN sql ~* '^(alter|create\s+(schema|policy|user)|drop\s+user)\M'
 			THEN '(?<=\m(?:to|authorization|for)\s+)session_user\M' END;
