@@ -80,7 +80,10 @@ func cloneCluster(from, to string) error {
 	} else if !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	out, err := exec.Command("cp", "-a", from, to).CombinedOutput() //nolint:noctx // ends by itself, within a second
+	cp := exec.Command("cp", "-a", from, to) //nolint:noctx // ends by itself, within a second
+	// Or glibc would map a new buffer for each file, which takes a third of the time.
+	cp.Env = append(childEnv(), "MALLOC_TOP_PAD_=4000000", "MALLOC_MMAP_THRESHOLD_=4000000")
+	out, err := cp.CombinedOutput()
 	if err == nil {
 		err = os.Remove(filepath.Join(to, pidFileName)) // of a frozen server
 	}
