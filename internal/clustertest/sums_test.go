@@ -66,6 +66,48 @@ func TestSpockLostSlotIsRelayed(t *testing.T) {
 	c.statusHas()
 }
 
+// A payment of n2 waits on n3 for a column in the gap of n1, and Spock 5.0.11 would skip it.
+func TestSpockTransactionThatWaitsForTheGapStaysWhole(t *testing.T) {
+	t.Parallel()
+	c := pursesOn(t, localpg.Spock)
+	c.payBehindColumn("")
+	c.pay("n2", 2, 1)
+	c.Exec("n3", "UPDATE purse SET coins = coins + 5, note = 'later' WHERE id = 2")
+	c.Must(c.Mesh.Kill(t.Context(), "n1"))
+	c.recovered("n2", "n1", "n2", "n3")
+	c.selects(purses, "110 1000.00, 116 999.00 later", "n2", "n3")
+	if !pgtest.Value[bool](c.Lab, "n3", "SELECT p.xmin = e.xmin FROM purse p, entry e WHERE p.id = 1") {
+		t.Error("n3 has committed the entry and its amount separately")
+	}
+}
+
+// The payment also needs a row that n3 lacks, so no part of it is applied, and Spock stops the link as usual.
+func TestSpockTransactionThatAlsoWaitsForARowIsLeft(t *testing.T) {
+	t.Parallel()
+	c := pursesOn(t, localpg.Spock)
+	c.alone("n2", "INSERT INTO account VALUES (1, 'n2', 1)")
+	c.payBehindColumn("UPDATE account SET note = 'paid'")
+	c.Must(c.Mesh.Kill(t.Context(), "n1"))
+	c.selects("SELECT count(DISTINCT operation) FROM spock.exception_log WHERE operation = 'SUB_DISABLE'", "1", "n3")
+	c.alone("n3", "INSERT INTO account VALUES (1, 'n2', 1) ON CONFLICT DO NOTHING")
+	c.recovered("n2", "n1", "n2", "n3")
+	c.selects(purses, "110 1000.00, 110 1000.00", "n2", "n3")
+}
+
+// payBehindColumn adds a column on n1 that only n2 gets. It returns when n3 has failed at a payment of n2.
+func (c *cluster) payBehindColumn(further string) {
+	c.Helper()
+	c.stopAll()
+	c.cfg.Verification = config.Verification{Repair: config.RepairRows, Interval: time.Second} // only the recovery compares
+	c.startAll()
+	c.Mesh.Link("n1", "n3").Cut()
+	c.Exec("n1", "SELECT spock.replicate_ddl('ALTER TABLE public.purse ADD extra int')")
+	c.CaughtUp("n1", "n2")
+	c.script("n2", "UPDATE purse SET coins = coins + 10; INSERT INTO entry VALUES ('n2', 1, '{}');"+further)
+	c.selects(`SELECT count(*) FROM pg_stat_activity, spock.subscription WHERE backend_type LIKE 'spock apply %:' || sub_id
+		AND sub_name = '`+localpg.SubscriptionName("n3", "n2")+`'`, "0", "n3")
+}
+
 func TestLostSlotIsRelayedOnPglogical(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()

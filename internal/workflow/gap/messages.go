@@ -69,6 +69,7 @@ func (c *replaying) Translate(ctx context.Context, lsn topology.LSN, row map[str
 		c.messages.stopped = true
 		return apply.Queued{}, nil
 	}
+	c.holdWaiting(ctx)
 	// The statement is not logged, because it may contain a password.
 	c.r.Log.Info("replaying DDL of the failed node", "node", target, "of", lost, "transaction", lsn, "role", command.Role)
 	return apply.Queued{

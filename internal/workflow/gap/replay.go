@@ -10,6 +10,7 @@ import (
 	"healer/internal/data/server/wal"
 	"healer/internal/data/unique/unblock"
 	"healer/internal/sql/keyset"
+	"healer/internal/workflow/linkheal"
 	"healer/internal/workflow/step"
 	"healer/planner"
 	"healer/postgres"
@@ -19,10 +20,8 @@ import (
 
 // Engine is what the replay of a gap needs of the mesh. *engine.Engine satisfies it.
 type Engine interface {
-	Flush(ctx context.Context, node string) (topology.LSN, error)
-	Tables(ctx context.Context, node string, sub topology.Subscription) ([]topology.TableName, error)
+	linkheal.Engine
 	Publications(ctx context.Context, source, target, lost string) ([]string, error)
-	Format(ctx context.Context, source, target, lost string) (engine.Format, error)
 	Filters(ctx context.Context, source, target, lost string) (map[topology.TableName]string, error)
 	Queue(ctx context.Context, node string) (topology.TableName, error)
 	Repeats(ctx context.Context, node string) (bool, error)
@@ -81,6 +80,9 @@ func (r *Replayer) Replay(ctx context.Context, p planner.Plan, l *Laggard, sessi
 	if err != nil {
 		return apply.Report{}, nil, err
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer mesh.release()
+	defer cancel() // first, so that nothing waits for the locks of a replay that has failed
 	gap.Mesh = mesh
 	report, touched, err := replay.Replay(ctx, session, mesh.stream, gap)
 	// Replay has reported the outcome already.
@@ -99,6 +101,9 @@ type replaying struct {
 	publications []string
 	// messages is about the last transaction of that stream that had a queued message.
 	messages messages
+	// deliver and overdue are set at the first DDL, for the links that wait for it; see waiting.go.
+	deliver func()
+	overdue *time.Timer
 }
 
 // Again implements replay.Mesh.

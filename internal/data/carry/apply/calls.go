@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"healer/internal/data/server/wal"
@@ -175,6 +176,22 @@ func (c *Calls) finished(ctx context.Context) error {
 
 // Drain applies every complete transaction and waits for it. An open one stays open.
 func (c *Calls) Drain(ctx context.Context) error { return c.noteError(c.drained(ctx)) }
+
+// RequireRows applies the changes of the open transaction, and fails if an UPDATE among them has found no row.
+func (c *Calls) RequireRows(ctx context.Context) error {
+	if err := c.rowByRow(ctx); err != nil {
+		return c.noteError(err)
+	}
+	if err := c.Drain(ctx); err != nil {
+		return err
+	}
+	for _, found := range c.pending.Counts {
+		if found.Kind == UpdateMissing {
+			return c.noteError(c.s.wrap(fmt.Errorf("a row of %s is missing", found.Table)))
+		}
+	}
+	return nil
+}
 
 // Abort rolls back the transaction that an error has left open, so that another pass over the gap can begin.
 func (c *Calls) Abort(ctx context.Context) error { return c.abort(ctx) }
