@@ -3,6 +3,7 @@ package soak
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"healer/chaos/internal/wallets"
 	"healer/chaos/report"
 	"healer/chaos/scenario"
+	"healer/events"
 )
 
 // staysRight is how long the wallets must be right on a cluster at rest: a repair may still be on its way.
@@ -97,9 +99,7 @@ func (p *purses) judge(ctx context.Context) {
 		p.violate("unreported", "%d rows are wrong, and no status says so", len(p.verdict.Wrong))
 	}
 	p.found(p.verdict.Violations...)
-	if faults := p.line.faults(); !repairsRows(faults) {
-		p.found(wallets.JudgeReads(p.history, exposed(faults))...)
-	}
+	p.found(wallets.JudgeReads(p.history, mayBeTorn(p.line.faults(), p.hub.all()))...)
 }
 
 // lookAtWallets judges the wallets as they are now, and returns why the cluster is not at rest.
@@ -162,12 +162,24 @@ func exposed(faults []history.FaultRecord) (nodes []string) {
 	return nodes
 }
 
-// repairsRows reports whether any node may get a transaction row by row, because no replay can bring it. Spock skips one
-// that has waited for a migration, and a node that has lost a slot while it was down is readmitted.
-func repairsRows(faults []history.FaultRecord) bool {
-	has := func(kind fault.Kind) bool {
-		return slices.ContainsFunc(faults, func(f history.FaultRecord) bool { return f.Kind == string(kind) })
+// mayBeTorn excuses the reads on a node that has crashed, where Spock itself adds amounts twice, and those during a
+// readmission, which repairs all nodes row by row.
+func mayBeTorn(faults []history.FaultRecord, all []events.Event) func(node string, at time.Time) bool {
+	return func(node string, at time.Time) bool {
+		crashed := slices.ContainsFunc(faults, func(f history.FaultRecord) bool { return slices.Contains(f.Lost, node) })
+		return crashed || readmitting(all, at)
 	}
-	crashed := slices.ContainsFunc(faults, func(f history.FaultRecord) bool { return len(f.Lost) > 0 })
-	return has(fault.Deploy) || has(fault.SlotDrop) && crashed
+}
+
+// readmitting reports whether a node's readmission had started at that time, and the node had not rejoined since.
+func readmitting(all []events.Event, at time.Time) bool {
+	return slices.ContainsFunc(all, func(start events.Event) bool {
+		var run events.Started
+		if start.Kind() != events.RecoveryStarted || start.Time.After(at) || json.Unmarshal(start.Data, &run) != nil {
+			return false
+		}
+		return run.Plan == "readmit" && !slices.ContainsFunc(all, func(end events.Event) bool {
+			return end.Kind() == events.NodeRejoined && end.Subject == start.Subject && end.Time.After(start.Time) && end.Time.Before(at)
+		})
+	})
 }

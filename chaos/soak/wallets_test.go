@@ -7,6 +7,7 @@ import (
 
 	"healer/api"
 	"healer/chaos/history"
+	"healer/events"
 )
 
 func TestStatusesOfWallets(t *testing.T) {
@@ -42,5 +43,28 @@ func TestExposed(t *testing.T) {
 	})
 	if !slices.Equal(got, []string{"n1", "n3"}) {
 		t.Errorf("%v, want n1 and n3", got)
+	}
+}
+
+func TestMayBeTorn(t *testing.T) {
+	event := func(second int64, kind events.Kind, node, data string) events.Event {
+		return events.Event{Type: "healer.v1." + string(kind), Subject: node, Time: time.Unix(second, 0), Data: []byte(data)}
+	}
+	excused := mayBeTorn([]history.FaultRecord{
+		{Kind: "deploy", Target: "n1"},
+		{Kind: "node_kill", Target: "n1", Lost: []string{"n1"}},
+		{Kind: "slot_drop", Target: "n3>n2"},
+	}, []events.Event{
+		event(10, events.RecoveryStarted, "n1", `{"plan": "recovery"}`),
+		event(20, events.NodeRejoined, "n1", `{}`),
+		event(30, events.RecoveryStarted, "n1", `{"plan": "readmit"}`),
+		event(40, events.NodeRejoined, "n3", `{}`),
+		event(50, events.NodeRejoined, "n1", `{}`),
+	})
+	for second, want := range map[int64]bool{15: false, 25: false, 35: true, 45: true, 55: false} {
+		at := time.Unix(second, 0)
+		if excused("n2", at) != want || !excused("n1", at) {
+			t.Errorf("at %d: n1 excused %t, n2 %t", second, excused("n1", at), excused("n2", at))
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -29,7 +30,9 @@ type App struct {
 
 // New returns the application with two clients for each node. The nodes must have the rows of Stock.
 func New(r ledger.Run, lost []string) (a *App, clients []func(context.Context)) {
-	a = &App{run: r, lost: lost, history: History{Arrived: map[string]bool{}, Torn: map[string]int{}}}
+	a = &App{run: r, lost: lost, history: History{
+		Arrived: map[string]bool{}, Torn: map[string]int{}, TornAt: map[string][]time.Time{},
+	}}
 	a.lastID.Store(stocked) // a new wallet gets the id of its transaction
 	for i, n := range slices.Repeat(r.Nodes, 2) {
 		c := &client{app: a, node: n, dice: r.Dice(i)}
@@ -82,11 +85,12 @@ func (a *App) transact(ctx context.Context, conn *pgx.Conn, t ledger.Transaction
 }
 
 // witness records whether the ledger of a node did fit its wallets, and that it had these transactions of the lost nodes.
-func (a *App) witness(node string, whole bool, tokens []string) {
+func (a *App) witness(node string, began time.Time, whole bool, tokens []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !whole {
 		a.history.Torn[node]++
+		a.history.TornAt[node] = append(a.history.TornAt[node], began)
 	}
 	if slices.Contains(a.lost, node) {
 		return

@@ -52,10 +52,11 @@ func (c *client) turn(ctx context.Context, conn *pgx.Conn) error {
 	var wallets []int
 	var arrived []string
 	var whole bool
+	began := time.Now()
 	if err := conn.QueryRow(ctx, look, c.app.lost).Scan(&wallets, &arrived, &whole); err != nil {
 		return err
 	}
-	c.app.witness(c.node.Name, whole, arrived)
+	c.app.witness(c.node.Name, began, whole, arrived)
 	t, id := c.app.begin(c.node.Name)
 	amounts, weight := c.draw(id, wallets), 0
 	var statements []string

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	"healer/chaos/check"
 	"healer/chaos/history"
@@ -18,6 +19,8 @@ type History struct {
 	Arrived map[string]bool `json:"arrived"`
 	// Torn counts, by node, the snapshots in which the wallets had other amounts than the ledger.
 	Torn map[string]int `json:"torn"`
+	// TornAt has when each of these reads began.
+	TornAt map[string][]time.Time `json:"torn_at"`
 	// Ends has what each survivor has. Its accounts are the wallets.
 	Ends map[string]ledger.Tables `json:"ends"`
 }
@@ -75,12 +78,14 @@ func Judge(h History, inDoubt []string) Verdict {
 	return v
 }
 
-// JudgeReads finds the nodes whose clients have seen a row of the ledger without its amounts, or the reverse. On the
-// excused nodes Spock itself may have repeated or skipped transactions.
-func JudgeReads(h History, excused []string) (all []check.Violation) {
-	for _, node := range slices.Sorted(maps.Keys(h.Torn)) {
-		if !slices.Contains(excused, node) {
-			detail := fmt.Sprintf("%s: %d reads have seen wallets that do not fit the ledger", node, h.Torn[node])
+// JudgeReads finds the nodes whose clients have seen a row of the ledger without its amounts, or the reverse, in a read
+// that is not excused.
+func JudgeReads(h History, excused func(node string, at time.Time) bool) (all []check.Violation) {
+	for _, node := range slices.Sorted(maps.Keys(h.TornAt)) {
+		torn := slices.DeleteFunc(slices.Clone(h.TornAt[node]), func(at time.Time) bool { return excused(node, at) })
+		if len(torn) > 0 {
+			detail := fmt.Sprintf("%s: %d reads have seen wallets that do not fit the ledger, the first at %s",
+				node, len(torn), torn[0].UTC().Format(time.RFC3339Nano))
 			all = append(all, check.Violation{Checker: "torn_read", Detail: detail})
 		}
 	}

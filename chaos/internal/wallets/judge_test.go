@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"healer/chaos/history"
 	"healer/chaos/internal/ledger"
@@ -107,7 +108,9 @@ func TestJudgeDemandsWrites(t *testing.T) {
 }
 
 func TestTornReadIsAViolationUnlessItsNodeIsExcused(t *testing.T) {
-	got := JudgeReads(History{Torn: map[string]int{"n1": 2, "n2": 1}}, []string{"n1"})
+	early, late := time.Unix(1, 0), time.Unix(2, 0)
+	h := History{TornAt: map[string][]time.Time{"n1": {early}, "n2": {early, late}}}
+	got := JudgeReads(h, func(_ string, at time.Time) bool { return at.Before(late) })
 	if len(got) != 1 || !strings.HasPrefix(got[0].Detail, "n2: 1 reads") {
 		t.Errorf("got %+v", got)
 	}
