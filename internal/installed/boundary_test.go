@@ -77,7 +77,7 @@ func TestOtherRolesMayUseOnlyWhatIsListed(t *testing.T) {
 	t.Log("what is listed gives a guest nothing")
 	l.refused("reader", "SELECT healer_ddl.lock_table('salary')", "must be owner")
 	l.refused("reader", `CREATE TEMP VIEW v WITH (security_invoker) AS SELECT FROM salary;
-		SELECT healer_ddl.lock_table('v')`, "permission denied for table salary")
+		SELECT healer_ddl.lock_table('v')`, "v is not a table")
 	l.refused("reader", "SELECT healer_ddl.lock_elsewhere('salary')", "has not locked")
 	l.Exec("n1", `INSERT INTO healer_ddl.staged VALUES ('["secret"]')`)
 	l.run("n1", "reader", `DO $$ BEGIN
@@ -161,7 +161,7 @@ func TestSourceTrustsNoNameAndAwaitsNoAdvisoryLock(t *testing.T) {
 		`[( ]application_name(,| [!=~]+ '[^'])|current_setting\('application_name`: {
 			"agent_sessions", "follows_ended_restore", "steer_gates",
 		},
-		`current_setting\('healer`: {"caller", "find_notes", "locks_writes", "note_failed_write", "opts_out", "order_statement"},
+		`(current_setting|choice)\('healer`: {"caller", "find_notes", "locks_writes", "note_failed_write", "opts_out", "order_statement"},
 	} {
 		var got []string
 		uses := regexp.MustCompile(pattern)

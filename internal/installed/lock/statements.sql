@@ -150,16 +150,9 @@ BEGIN
 END $$;
 
 -- Whether the session has asked to lock each table before a role updates or deletes there.
-CREATE OR REPLACE FUNCTION healer_ddl.locks_writes(role text) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
-DECLARE
-	setting text := nullif(current_setting('healer.lock_writes', true), '');
-BEGIN
-	IF NOT pg_input_is_valid(setting, 'boolean') THEN
-		RAISE invalid_parameter_value USING
-			MESSAGE = format('healer.lock_writes is %L, but must be on or off', setting);
-	END IF;
-	RETURN setting::boolean IS TRUE AND healer_ddl.speaks_for(role);
-END $$;
+CREATE OR REPLACE FUNCTION healer_ddl.locks_writes(role text) RETURNS boolean LANGUAGE sql STABLE AS $$
+	SELECT healer_ddl.choice('healer.lock_writes', role) IS TRUE
+$$;
 
 -- Locks a table before its owner's UPDATE or DELETE, if the session has asked for that. So it does for a transaction
 -- that has failed because rows in flight waited for its own: the next attempt is known by its first such statement
@@ -234,6 +227,10 @@ DECLARE
 BEGIN
 	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND pg_has_role(relowner, 'USAGE')) THEN
 		RAISE insufficient_privilege USING MESSAGE = format('must be owner of table %s', name);
+	ELSIF NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND relkind IN ('r', 'p')) THEN
+		-- LOCK would take a view's tables, but only on this node
+		RAISE wrong_object_type USING MESSAGE = format('%s is not a table', name),
+			HINT = 'Call healer_ddl.lock_table for each table behind it.';
 	END IF;
 	-- this mode lets the rows in flight arrive
 	EXECUTE format('LOCK ONLY %s IN SHARE UPDATE EXCLUSIVE MODE', name);

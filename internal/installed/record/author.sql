@@ -64,9 +64,21 @@ CREATE OR REPLACE FUNCTION healer_ddl.speaks_for(role text) RETURNS boolean LANG
 	SELECT pg_has_role(session_user, role::name, 'MEMBER') OR healer_ddl.is_agent(healer_ddl.session_role())
 $$;
 
+-- What the session has chosen for a role by a setting of Healer's; NULL if nothing.
+CREATE OR REPLACE FUNCTION healer_ddl.choice(name text, role text) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+DECLARE
+	setting text := nullif(current_setting(name, true), '');
+BEGIN
+	IF setting IS NULL OR healer_ddl.speaks_for(role) IS NOT TRUE THEN
+		RETURN NULL;
+	ELSIF NOT pg_input_is_valid(setting, 'boolean') THEN
+		RAISE invalid_parameter_value USING MESSAGE = format('%s is %L, but must be on or off', name, setting);
+	END IF;
+	RETURN setting;
+END $$;
+
 CREATE OR REPLACE FUNCTION healer_ddl.opts_out(role text) RETURNS boolean LANGUAGE sql STABLE AS $$
-	SELECT CASE WHEN healer_ddl.speaks_for(role)
-		THEN nullif(current_setting('healer.record_ddl', true), '')::boolean END IS FALSE
+	SELECT healer_ddl.choice('healer.record_ddl', role) IS FALSE
 $$;
 
 -- Whether a role can neither make nor grant anything but temporary objects, nor can any that it may SET ROLE to. Some

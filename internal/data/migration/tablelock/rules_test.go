@@ -65,6 +65,7 @@ func TestSessionLocksWhatItWrites(t *testing.T) {
 	l.client("n3").must("SET lock_timeout = '5s'", "UPDATE item SET sold = 1 WHERE id < 0")
 	m.must("ROLLBACK")
 	m.fails("healer.lock_writes is 'always', but must be on or off", "SET healer.lock_writes = always", convert)
+	m.fails("healer.record_ddl is 'never', but must be on or off", "SET healer.record_ddl = never", toCents)
 }
 
 func TestRowsThatAreMovedAndTruncatedAreAllOfThem(t *testing.T) {
