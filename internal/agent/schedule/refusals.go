@@ -63,10 +63,18 @@ func (t *Table) Refuse(p planner.Plan, refusal *planner.Refusal, now time.Time) 
 	}
 	t.dropReported(p.Node) // this agent's own result is more recent
 	r := t.refuseNode(p, refusal, now)
-	if refusal == nil || refusal.Wait && !byPolicy(refusal.Reason) && now.Sub(r.notice.since) < Patience {
+	if refusal == nil || refusal.Wait && !byPolicy(refusal.Reason) && now.Sub(r.notice.since) < patienceWith(refusal.Reason) {
 		return false
 	}
 	return r.notice.publish()
+}
+
+// patienceWith is longer for another's recovery, which an agent meets when it starts: that is an alarm only if it hangs.
+func patienceWith(reason planner.Reason) time.Duration {
+	if reason == planner.RecoveryRunning {
+		return time.Minute
+	}
+	return Patience
 }
 
 // RefuseQuietly records, on an agent that is not the acting one, the refusal that it would publish for a node. If refusal is

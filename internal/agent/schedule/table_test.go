@@ -162,6 +162,17 @@ func TestCancel(t *testing.T) {
 	}
 }
 
+func TestAnothersRecoveryIsAnAlarmOnlyIfItLasts(t *testing.T) {
+	t.Parallel()
+	table := newTable()
+	running := &planner.Refusal{Reason: planner.RecoveryRunning, Wait: true}
+	for _, after := range []time.Duration{0, 30 * time.Second, time.Minute} {
+		if got := table.Refuse(recovery, running, start.Add(after)); got != (after == time.Minute) {
+			t.Errorf("after %s: published: %t", after, got)
+		}
+	}
+}
+
 func TestRefusalsArePublishedOnce(t *testing.T) {
 	t.Parallel()
 	lasting, other := &planner.Refusal{Reason: planner.NoMajority}, &planner.Refusal{Reason: planner.NodeNotReady}
