@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -102,6 +103,7 @@ func (a App) Root() *cobra.Command {
 			if err := subcommand(cmd, cmd.Flags().Args()); err != nil {
 				return err
 			}
+			err = fmt.Errorf("%w: %s needs a subcommand first", err, quote(cmd.CommandPath()))
 		}
 		return Usage(cmd, err)
 	})
