@@ -78,6 +78,7 @@ func TestOtherRolesMayUseOnlyWhatIsListed(t *testing.T) {
 	l.refused("reader", "SELECT healer_ddl.lock_table('salary')", "must be owner")
 	l.refused("reader", `CREATE TEMP VIEW v WITH (security_invoker) AS SELECT FROM salary;
 		SELECT healer_ddl.lock_table('v')`, "v is not a table")
+	l.refused("reader", "SELECT healer_ddl.lock_table(to_regclass('sallary'))", "cannot lock NULL: there is no such table")
 	l.refused("reader", "SELECT healer_ddl.lock_elsewhere('salary')", "has not locked")
 	l.Exec("n1", `INSERT INTO healer_ddl.staged VALUES ('["secret"]')`)
 	l.run("n1", "reader", `DO $$ BEGIN

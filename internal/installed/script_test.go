@@ -19,7 +19,7 @@ func TestVersionRisesWithTheCode(t *testing.T) {
 		7:  "6e9822a84351",
 		8:  "1887b9ce058b",
 		9:  "3912fb512073",
-		10: "334ab67a213d",
+		10: "927091a814a1",
 	}
 	digest := fmt.Sprintf("%.6x", sha256.Sum256([]byte(bare(template()))))
 	if digests[Version] != digest {

@@ -220,17 +220,23 @@ BEGIN
 END $$;
 
 -- LOCK TABLE on all nodes, for a migration that uses a table before its first DDL. It has the caller's rights.
-CREATE OR REPLACE FUNCTION healer_ddl.lock_table(rel regclass) RETURNS void LANGUAGE plpgsql STRICT
+CREATE OR REPLACE FUNCTION healer_ddl.lock_table(rel regclass) RETURNS void LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	name text := rel;
+	class record;
 BEGIN
-	IF NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND pg_has_role(relowner, 'USAGE')) THEN
+	SELECT relowner, relkind INTO class FROM pg_class WHERE oid = rel;
+	IF NOT FOUND THEN
+		-- to_regclass() makes NULL of a misspelt name
+		RAISE undefined_table USING MESSAGE = format('cannot lock %L: there is no such table', name),
+			HINT = 'Give healer_ddl.lock_table the name of a table.';
+	ELSIF NOT pg_has_role(class.relowner, 'USAGE') THEN
 		RAISE insufficient_privilege USING MESSAGE = format('must be owner of table %s', name);
-	ELSIF NOT EXISTS (SELECT FROM pg_class WHERE oid = rel AND relkind IN ('r', 'p')) THEN
+	ELSIF class.relkind NOT IN ('r', 'p') THEN
 		-- LOCK would take a view's tables, but only on this node
 		RAISE wrong_object_type USING MESSAGE = format('%s is not a table', name),
-			HINT = 'Call healer_ddl.lock_table for each table behind it.';
+			HINT = 'Call healer_ddl.lock_table for each table that it reads or belongs to.';
 	END IF;
 	-- this mode lets the rows in flight arrive
 	EXECUTE format('LOCK ONLY %s IN SHARE UPDATE EXCLUSIVE MODE', name);
