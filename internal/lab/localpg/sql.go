@@ -67,6 +67,20 @@ func (s *Server) execEach(ctx context.Context, texts []string) error {
 		return err
 	}
 	defer func() { _ = conn.Close(ctx) }()
+	return s.execOn(ctx, conn, texts)
+}
+
+// execShared is execEach for texts that leave nothing in their session, which later queries may share.
+func (s *Server) execShared(ctx context.Context, texts []string) error {
+	conn, giveBack, err := borrow(ctx, s)
+	if err != nil {
+		return err
+	}
+	defer giveBack()
+	return s.execOn(ctx, conn, texts)
+}
+
+func (s *Server) execOn(ctx context.Context, conn *pgx.Conn, texts []string) error {
 	for _, sql := range texts {
 		if err := conn.PgConn().Exec(ctx, sql).Close(); err != nil {
 			return fmt.Errorf("%s: %w", s.Name(), err)

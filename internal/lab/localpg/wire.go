@@ -43,7 +43,7 @@ func (m *Mesh) publish(ctx context.Context, s *Server) error {
 			all = append(all, "select pg_create_logical_replication_slot("+quoteLiteral(SubscriptionName(to.Name(), s.Name()))+", 'pgoutput')")
 		}
 	}
-	if err := s.execEach(ctx, all); err != nil {
+	if err := s.execShared(ctx, all); err != nil {
 		return fmt.Errorf("publication and slots: %w", err)
 	}
 	return nil
@@ -60,7 +60,7 @@ func (m *Mesh) subscribe(ctx context.Context, to *Server) error {
 		all = append(all, fmt.Sprintf("create subscription %s connection %s publication %s with (origin = none, streaming = off, copy_data = false, create_slot = false, slot_name = %s)",
 			name, quoteLiteral(dsn), Publication, quoteLiteral(name)))
 	}
-	if err := to.execEach(ctx, all); err != nil {
+	if err := to.execShared(ctx, all); err != nil {
 		return fmt.Errorf("subscription: %w", err)
 	}
 	return nil
