@@ -1,7 +1,13 @@
 -- A table with its partitions and the tables that inherit from it.
-CREATE OR REPLACE FUNCTION healer_ddl.tree(rel oid) RETURNS SETOF oid LANGUAGE sql STABLE ROWS 5 AS $$
-	WITH RECURSIVE t(id) AS (SELECT rel UNION SELECT inhrelid FROM pg_inherits JOIN t ON inhparent = t.id) TABLE t
-$$;
+CREATE OR REPLACE FUNCTION healer_ddl.tree(rel oid) RETURNS SETOF oid LANGUAGE plpgsql STABLE ROWS 5 AS $$
+BEGIN
+	IF EXISTS (SELECT FROM pg_inherits WHERE inhparent = rel) THEN
+		RETURN QUERY
+		WITH RECURSIVE t(id) AS (SELECT rel UNION SELECT inhrelid FROM pg_inherits JOIN t ON inhparent = t.id) TABLE t;
+	ELSE
+		RETURN NEXT rel;
+	END IF;
+END $$;
 
 -- The publications that have a table, by name, through an ancestor, through a schema or as one of all tables.
 CREATE OR REPLACE FUNCTION healer_ddl.publications_of(rel oid) RETURNS SETOF pg_publication
@@ -28,6 +34,9 @@ $$;
 CREATE OR REPLACE FUNCTION healer_ddl.is_replicated(rel oid) RETURNS boolean LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET jit = off AS $$
 BEGIN
+	IF EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = rel) THEN
+		RETURN true;
+	END IF;
 	RETURN EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = ANY (
 		ARRAY(SELECT healer_ddl.tree(rel)) || ARRAY(SELECT relid::oid FROM pg_partition_ancestors(rel))));
 END $$;

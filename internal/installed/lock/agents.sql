@@ -34,7 +34,7 @@ $$;
 -- transaction wakes the agents again.
 CREATE OR REPLACE FUNCTION healer_ddl.serves(migration oid) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-	IF pg_backend_pid() IN (SELECT pid FROM healer_ddl.agent_sessions(format('healer: lock %s ', migration))) THEN
+	IF starts_with(current_setting('application_name'), format('healer: lock %s ', migration)) THEN
 		RETURN true;
 	END IF;
 	PERFORM healer_ddl.raise_flag('server', migration::integer, true);
@@ -95,42 +95,47 @@ CREATE OR REPLACE FUNCTION healer_ddl.steer_gates(migration text, opened integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
-	harmless integer[] := ARRAY(
-		SELECT pid FROM healer_ddl.appliers()
-		UNION SELECT pid FROM healer_ddl.agent_sessions('healer: gate'));
+	sessions record;
+	harmless integer[];
+	gates jsonb;
 BEGIN
 	PERFORM pg_cancel_backend(pid)
 	FROM healer_ddl.agent_sessions('healer: gate ' || migration)
-	WHERE pid = ANY (opened);
+	WHERE opened <> '{}' AND pid = ANY (opened);
 	PERFORM healer_ddl.raise_flag('steers', hashtext(migration), true);
 	PERFORM healer_ddl.raise_flag('sealed', unnest(sealed), true);
+	SELECT count(*) FILTER (WHERE backend_type = 'client backend') AS clients,
+		array_agg(pid) FILTER (WHERE coalesce(wait_event_type, 'IO') IN ('IO', 'LWLock')) AS running,
+		array_agg(pid) FILTER (WHERE backend_xid IS NOT NULL AND NOT starts_with(application_name, 'healer: waiting')
+			AND coalesce(wait_event_type, '') NOT IN ('Lock', 'Activity', 'Client')) AS writing,
+		bool_or(application_name = 'healer: gate ' || migration) AS gated
+	INTO sessions FROM pg_stat_get_activity(NULL);
+	IF sessions.gated THEN
+		harmless := ARRAY(
+			SELECT pid FROM healer_ddl.appliers() UNION ALL SELECT pid FROM healer_ddl.agent_sessions('healer: gate'));
+		SELECT jsonb_object_agg(pid, jsonb_build_object('closed', closed, 'users', ARRAY(
+			SELECT unnest(pg_blocking_pids(pid))
+			UNION SELECT coalesce(l.pid, 0) FROM healer_ddl.locks() l
+				WHERE NOT closed AND relation = rel AND mode ~ '^(Access)?Exclusive'
+			EXCEPT SELECT unnest(harmless))))
+		INTO gates FROM healer_ddl.gates() g WHERE g.migration = steer_gates.migration;
+	END IF;
 	RETURN jsonb_build_object(
 		'reusable', true,
 		'outdated', healer_ddl.switched_off()
 			OR (SELECT strpos(prosrc, 'take_gates') = 0 FROM pg_proc WHERE oid = 'healer_ddl.apply'::regproc),
-		'free', current_setting('max_connections')::integer
-			- (SELECT count(*) FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend'),
+		'free', current_setting('max_connections')::integer - sessions.clients,
 		'fences', ARRAY(SELECT roname FROM pg_replication_origin WHERE starts_with(roname, 'healer:fence:')),
 		'healing', EXISTS (
 			SELECT FROM pg_replication_origin
 			WHERE starts_with(roname, format('healer:link:%s:', current_database()))
 				AND roname ~ ':(duplicate_key|schema_mismatch):[^:]*$'),
-		'decoding', ARRAY(SELECT slot_name FROM pg_replication_slots JOIN pg_stat_get_activity(NULL) ON pid = active_pid
-			WHERE coalesce(wait_event_type, 'IO') IN ('IO', 'LWLock')),
+		'decoding', ARRAY(SELECT slot_name FROM pg_replication_slots WHERE active_pid = ANY (sessions.running)),
 		'progress', (
-			SELECT jsonb_object_agg(external_id, remote_lsn)
-			FROM pg_replication_origin_status
-		WHERE external_id IS NOT NULL), 'working', ARRAY(
-			SELECT roname
-			FROM healer_ddl.appliers()
-			JOIN pg_stat_get_activity(NULL) USING (pid)
-			JOIN pg_replication_origin ON hashtext(roname) = link
-			WHERE backend_xid IS NOT NULL AND coalesce(wait_event_type, '') NOT IN ('Lock', 'Activity', 'Client')
-				AND application_name !~ '^healer: waiting'),
-		'gates', (SELECT jsonb_object_agg(pid, jsonb_build_object('closed', closed, 'users', ARRAY(
-				SELECT unnest(pg_blocking_pids(pid))
-				UNION SELECT coalesce(l.pid, 0) FROM healer_ddl.locks() l
-					WHERE NOT closed AND relation = rel AND mode ~ '^(Access)?Exclusive'
-				EXCEPT SELECT unnest(harmless))))
-			FROM healer_ddl.gates() g WHERE g.migration = steer_gates.migration));
+			SELECT jsonb_object_agg(external_id, remote_lsn) FROM pg_replication_origin_status
+			WHERE external_id IS NOT NULL),
+		'working', ARRAY(
+			SELECT roname FROM healer_ddl.appliers() JOIN pg_replication_origin ON hashtext(roname) = link
+			WHERE sessions.writing IS NOT NULL AND pid = ANY (sessions.writing)),
+		'gates', gates);
 END $$;

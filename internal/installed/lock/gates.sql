@@ -219,9 +219,9 @@ BEGIN
 				IF g.pids IS NOT NULL AND healer_ddl.tend_gates(migration, origin, g.pids, sealed, outranks) THEN
 					busy := clock_timestamp();
 				END IF;
-				due := clock_timestamp() + least(clock_timestamp() - busy, '100 ms');
+				due := clock_timestamp() + least(4 * (clock_timestamp() - busy), '100 ms');
 				LOOP
-					PERFORM pg_sleep(least(extract(epoch FROM clock_timestamp() - busy) / 50 + 0.002, 0.03));
+					PERFORM pg_sleep(least(extract(epoch FROM clock_timestamp() - busy) / 25 + 0.002, 0.03));
 					EXIT WHEN clock_timestamp() > due OR healer_ddl.lock_digest() IS DISTINCT FROM digest;
 				END LOOP;
 			END LOOP;
@@ -238,17 +238,21 @@ END $$;
 CREATE OR REPLACE FUNCTION healer_ddl.take_gates(migration text) RETURNS void LANGUAGE plpgsql STRICT
 SET jit = off SET lock_timeout = 0 SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
+	-- those that it has taken for an earlier statement
+	had integer[] := healer_ddl.noted('gates');
 	g record;
 BEGIN
 	PERFORM healer_ddl.raise_flag('taken', hashtext(migration));
 	LOOP
 		PERFORM pg_stat_clear_snapshot();
-		EXIT WHEN NOT EXISTS (SELECT FROM healer_ddl.agent_sessions('healer: gate ' || migration));
+		EXIT WHEN NOT EXISTS (
+			SELECT FROM healer_ddl.agent_sessions('healer: gate ' || migration) WHERE pid = ANY (had) IS NOT TRUE);
 		SELECT string_agg('ONLY ' || rel::regclass, ', ') FILTER (WHERE closed AND NOT taken) AS left,
 			bool_or(kept) AS kept,
-			array_agg(rel) FILTER (WHERE closed AND taken) AS taken
+			array_agg(rel) FILTER (WHERE closed AND taken) AS taken,
+			array_agg(pid) FILTER (WHERE closed AND taken) AS pids
 		INTO g FROM healer_ddl.gates() t WHERE t.migration = take_gates.migration;
-		PERFORM healer_ddl.note('closed', g.taken::text), healer_ddl.take_pass();
+		PERFORM healer_ddl.note('closed', g.taken::text), healer_ddl.note('gates', g.pids::text), healer_ddl.take_pass();
 		EXIT WHEN g.kept IS NOT TRUE;
 		EXECUTE coalesce('LOCK ' || g.left || ' IN SHARE MODE', 'SELECT pg_sleep(0.002)');
 	END LOOP;

@@ -27,6 +27,14 @@ CREATE OR REPLACE FUNCTION healer_ddl.wake_agents() RETURNS boolean LANGUAGE sql
 	SELECT abs(extract(epoch FROM clock_timestamp()) - last_value) < 5 FROM healer_ddl.woken
 $$;
 
+-- Spares the agents their logins if one has just served a migration, and expects the next. It reports whether one does.
+CREATE OR REPLACE FUNCTION healer_ddl.nudge_agent() RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+	PERFORM setval('healer_ddl.woken', extract(epoch FROM clock_timestamp())::bigint), pg_cancel_backend(pid)
+	FROM healer_ddl.agent_sessions('healer: awaiting migrations soon');
+	RETURN FOUND;
+END $$;
+
 -- The agent's answer to this transaction: the number of a request, a word, and what that is about.
 CREATE OR REPLACE FUNCTION healer_ddl.agent_answer(OUT agent text, OUT words text[]) LANGUAGE sql AS $$
 	SELECT pg_stat_clear_snapshot();
@@ -142,9 +150,12 @@ BEGIN
 			PERFORM healer_ddl.note('agent', coalesce(healer_ddl.noted('agent'), answer.agent)) WHERE NOT turn;
 			RETURN words;
 		ELSIF answer.agent IS NULL AND clock_timestamp() > woken + '1 s' THEN
+			words := CASE WHEN woken = '-infinity' AND healer_ddl.nudge_agent() THEN NULL
+				WHEN NOT healer_ddl.wake_agents() THEN '{0,none}'::text[] END;
 			woken := clock_timestamp();
-			words := CASE WHEN NOT healer_ddl.wake_agents() THEN '{0,none}'::text[] END;
-		ELSIF words IS NOT NULL AND NOT (turn AND words[2] = 'slow') AND healer_ddl.in_the_way(turn) THEN
+		ELSIF words IS NOT NULL AND NOT (turn AND words[2] = 'slow') AND looked > began + '50 ms'
+			AND healer_ddl.in_the_way(turn)
+		THEN
 			words := '{0,yield}';
 		ELSIF deadline < began + (CASE coalesce(words[2], 'slow')
 			WHEN 'busy' THEN grace WHEN 'slow' THEN least(grace, '15 s') END)

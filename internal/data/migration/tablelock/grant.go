@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"healer/internal/concurrent/parallel"
+	"healer/postgres"
 	"healer/topology"
 )
 
@@ -19,6 +20,9 @@ const firstTurn = 2 * time.Second
 
 // perGate is added to a turn for the login of each gate.
 const perGate = 200 * time.Millisecond
+
+// closesWithin is the least that a gate takes to close.
+const closesWithin = 10 * time.Millisecond
 
 // drainedFor is for how long after a granted request the next one takes it that no link is far behind.
 const drainedFor = time.Second
@@ -100,6 +104,10 @@ func (m *migration) takeTurn(ctx context.Context, tables []table, limit time.Dur
 	}
 	gated := fitting(tables, m.room)
 	t.deadline = time.Now().Add(limit + time.Duration(len(gated))*perGate)
+	t.close(ctx, gated)
+	if err := postgres.Pause(ctx, closesWithin); err != nil {
+		return err
+	}
 	if err := t.await(ctx, func() string { return t.close(ctx, gated) }); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package tablelock
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -108,16 +109,19 @@ func (n *node) steer(ctx context.Context, migration string) error {
 const progressSQL = `SELECT jsonb_object_agg(external_id, remote_lsn) FROM pg_show_replication_origin_status()
 	WHERE external_id IS NOT NULL`
 
-// awaitProgress returns when a link is beyond an LSN, or the next look is due. Polling by steer would slow the apply
-// worker down, except on a far server, where round trips cost more.
-func (n *node) awaitProgress(ctx context.Context, link string, beyond topology.LSN) {
-	began := time.Now()
-	var progress map[string]topology.LSN
-	for time.Since(began) < lookEvery && !n.server.Far() {
-		if n.ask(ctx, &progress, progressSQL) != nil || progress[link] > beyond {
+// awaitProgress returns when each link is beyond its LSN, or the next look is due. Polling by steer would slow the apply
+// workers down, except on a far server, where round trips cost more.
+func (n *node) awaitProgress(ctx context.Context, beyond map[string]topology.LSN) {
+	for began := time.Now(); time.Since(began) < lookEvery && !n.server.Far(); {
+		_ = postgres.Pause(ctx, time.Since(began)/5+2*time.Millisecond) // ask checks ctx
+		var progress map[string]topology.LSN
+		if n.ask(ctx, &progress, progressSQL) != nil {
 			return // steer meets the error too
 		}
-		_ = postgres.Pause(ctx, time.Since(began)/10+time.Millisecond) // ask checks ctx
+		maps.DeleteFunc(beyond, func(link string, end topology.LSN) bool { return progress[link] > end })
+		if len(beyond) == 0 {
+			return
+		}
 	}
 }
 

@@ -9,6 +9,7 @@ package tablelock
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,14 @@ const (
 	headStart = 500 * time.Millisecond
 	// countEvery is how often an agent counts the writes to its own node's tables.
 	countEvery = 10 * time.Second
+	// expectFor is how long after a request the origin's own agent expects the next one of a deployment.
+	expectFor = 3 * time.Second
+)
+
+// The SQLSTATEs by which healer_ddl.wake_agents and healer_ddl.nudge_agent reach a listener.
+const (
+	terminated = "57P01"
+	cancelled  = "57014"
 )
 
 // Service serves the migrations of all nodes.
@@ -81,11 +90,10 @@ type listener struct {
 
 func (l *listener) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		const terminated = "57P01"
 		began := time.Now()
 		var pause time.Duration
 		switch {
-		case !l.Serves(l.origin) || !postgres.Is(l.listen(ctx), terminated):
+		case !l.Serves(l.origin) || !postgres.Is(l.listen(ctx), terminated, cancelled):
 			pause = time.Second / 2
 		case l.origin != l.Self:
 			pause = headStart - time.Since(began) // or each of a deployment's migrations would cost a login of each agent
@@ -95,12 +103,15 @@ func (l *listener) run(ctx context.Context) {
 	l.migrations.Wait()
 }
 
+// awaiting is the application_name by which clients find a listener.
+const awaiting = "healer: awaiting migrations"
+
 // listenSQL selects whether a superuser has installed the functions. The session is named first, and in any case, so
 // that no migration finds nobody to wake.
 const listenSQL = `SELECT to_jsonb(EXISTS (SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
 		JOIN pg_roles r ON r.oid = nspowner WHERE (nspname, proname) = ('healer_ddl', 'await_migrations') AND rolsuper
 			AND has_function_privilege(p.oid, 'EXECUTE')))
-	FROM set_config('application_name', 'healer: awaiting migrations', false)`
+	FROM set_config('application_name', '` + awaiting + `', false)`
 
 // listen serves the requests that are there, and keeps its session until the next request terminates it.
 func (l *listener) listen(ctx context.Context) error {
@@ -114,10 +125,10 @@ func (l *listener) listen(ctx context.Context) error {
 	err = s.ask(ctx, &installed, listenSQL)
 	if installed {
 		l.Woken(l.origin)
-		err = s.ask(ctx, &xids, "SELECT healer_ddl.await_migrations()")
+		xids, err = l.serveAll(ctx, s, awaiting)
 	}
-	for _, xid := range xids {
-		l.migrations.Go(func() { l.serve(ctx, xid) })
+	if len(xids) > 0 && l.origin == l.Self {
+		err = l.expect(ctx, s, xids)
 	}
 	for err == nil && l.Serves(l.origin) {
 		if err := l.countWrites(ctx, s); err != nil {
@@ -131,6 +142,38 @@ func (l *listener) listen(ctx context.Context) error {
 		}
 	}
 	return postgres.Wrap(l.origin, err)
+}
+
+// serveAll names the session, and serves the transactions that have made requests.
+func (l *listener) serveAll(ctx context.Context, s session, name string) (xids []string, _ error) {
+	err := s.ask(ctx, &xids, "SELECT healer_ddl.await_migrations() FROM set_config('application_name', $1, false)", name)
+	for _, xid := range xids {
+		l.migrations.Go(func() { l.serve(ctx, xid) })
+	}
+	return xids, err
+}
+
+// napSQL is there to be cancelled. It is short, because CREATE INDEX CONCURRENTLY waits for its snapshot.
+const napSQL = "SELECT pg_sleep(0.05)"
+
+// expect serves the rest of a deployment, whose requests then terminate no session.
+func (l *listener) expect(ctx context.Context, s session, known []string) error {
+	for changed := time.Now(); time.Since(changed) < expectFor; {
+		xids, err := l.serveAll(ctx, s, awaiting+" soon")
+		if err == nil && !slices.Equal(xids, known) {
+			known = xids
+			changed = time.Now()
+			err = l.countWrites(ctx, s)
+		}
+		if err == nil {
+			err = s.ask(ctx, nil, napSQL)
+		}
+		if err != nil && !postgres.Is(err, cancelled) {
+			return err
+		}
+	}
+	_, err := l.serveAll(ctx, s, awaiting)
+	return err
 }
 
 func (l *listener) countWrites(ctx context.Context, s session) error {

@@ -22,7 +22,7 @@ const undefinedFunction = "42883"
 // A deployment runs one migration after another, so their sessions are kept for a moment.
 const (
 	keptFor      = 5 * time.Second
-	mostSteering = 2
+	mostSteering = 3
 	mostCalling  = 10
 )
 

@@ -72,6 +72,16 @@ func (t turn) drain(ctx context.Context) error {
 		t.Log.Warn("cannot drain the links for a migration", "error", err)
 		return errAgain
 	}
+	awaitProgress := func(to *node) {
+		beyond := map[string]topology.LSN{}
+		for i, from := range nodes {
+			if from != to {
+				beyond[t.link(from.name, to.name)] = ends[i]
+			}
+		}
+		to.awaitProgress(ctx, beyond)
+	}
+	awaitProgress(nodes[len(nodes)-1]) // by then the others are mostly done too
 	var last topology.LSN
 	return t.await(ctx, func() string {
 		for i, from := range nodes {
@@ -88,7 +98,7 @@ func (t turn) drain(ctx context.Context) error {
 					word = "busy"
 				}
 				last = progress
-				to.awaitProgress(ctx, link, ends[i])
+				awaitProgress(to)
 				return fmt.Sprint(word, " ", from.name, " ", to.name)
 			}
 		}
