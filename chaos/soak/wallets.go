@@ -18,7 +18,6 @@ import (
 	"healer/chaos/report"
 	"healer/chaos/scenario"
 	"healer/events"
-	"healer/topology"
 )
 
 // staysRight is how long the wallets must be right on a cluster at rest: a repair may still be on its way.
@@ -164,11 +163,11 @@ func exposed(faults []history.FaultRecord) (nodes []string) {
 }
 
 // mayBeTorn excuses the reads on a node that has crashed, where Spock itself adds amounts twice, and those during a
-// plan that has to repair the node row by row. A readmission does so on all nodes.
+// readmission, which repairs all nodes row by row.
 func mayBeTorn(faults []history.FaultRecord, all []events.Event) func(node string, at time.Time) bool {
 	return func(node string, at time.Time) bool {
 		crashed := slices.ContainsFunc(faults, func(f history.FaultRecord) bool { return slices.Contains(f.Lost, node) })
-		return crashed || readmitting(all, at) || missesUpdate(all, node, at)
+		return crashed || readmitting(all, at)
 	}
 }
 
@@ -182,18 +181,5 @@ func readmitting(all []events.Event, at time.Time) bool {
 		return run.Plan == "readmit" && !slices.ContainsFunc(all, func(end events.Event) bool {
 			return end.Kind() == events.NodeRejoined && end.Subject == start.Subject && end.Time.After(start.Time) && end.Time.Before(at)
 		})
-	})
-}
-
-// missesUpdate reports whether the node was then the laggard of a recovery that has skipped an UPDATE for lack of its row.
-func missesUpdate(all []events.Event, node string, at time.Time) bool {
-	return slices.ContainsFunc(all, func(e events.Event) bool {
-		var v events.Verified
-		if e.Kind() != events.RecoveryVerified || json.Unmarshal(e.Data, &v) != nil || v.Conflicts == nil {
-			return false
-		}
-		during := at.Before(e.Time) && e.Time.Sub(at).Milliseconds() <= v.DurationMS
-		skipped := slices.ContainsFunc(v.Conflicts.Counts, func(c topology.ConflictCount) bool { return c.Kind == "update_missing" })
-		return during && skipped && v.Laggards[node] > 0
 	})
 }

@@ -1,7 +1,6 @@
 package soak
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -51,7 +50,6 @@ func TestMayBeTorn(t *testing.T) {
 	event := func(second int64, kind events.Kind, node, data string) events.Event {
 		return events.Event{Type: "healer.v1." + string(kind), Subject: node, Time: time.Unix(second, 0), Data: []byte(data)}
 	}
-	const verified = `{"duration_ms": 9000, "laggards": {%q: 1}, "conflicts": {"counts": [{"kind": %q}]}}`
 	excused := mayBeTorn([]history.FaultRecord{
 		{Kind: "deploy", Target: "n1"},
 		{Kind: "node_kill", Target: "n1", Lost: []string{"n1"}},
@@ -62,11 +60,8 @@ func TestMayBeTorn(t *testing.T) {
 		event(30, events.RecoveryStarted, "n1", `{"plan": "readmit"}`),
 		event(40, events.NodeRejoined, "n3", `{}`),
 		event(50, events.NodeRejoined, "n1", `{}`),
-		event(70, events.RecoveryVerified, "n1", fmt.Sprintf(verified, "n2", "update_missing")),
-		event(80, events.RecoveryVerified, "n1", fmt.Sprintf(verified, "n2", "update_newer")),
-		event(90, events.RecoveryVerified, "n1", fmt.Sprintf(verified, "n3", "update_missing")),
 	})
-	for second, want := range map[int64]bool{15: false, 25: false, 35: true, 45: true, 55: false, 65: true, 75: false, 85: false} {
+	for second, want := range map[int64]bool{15: false, 25: false, 35: true, 45: true, 55: false} {
 		at := time.Unix(second, 0)
 		if excused("n2", at) != want || !excused("n1", at) {
 			t.Errorf("at %d: n1 excused %t, n2 %t", second, excused("n1", at), excused("n2", at))

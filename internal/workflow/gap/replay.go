@@ -2,6 +2,8 @@ package gap
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"healer/internal/concurrent/parallel"
@@ -15,6 +17,7 @@ import (
 	"healer/planner"
 	"healer/postgres"
 	"healer/postgres/engine"
+	"healer/postgres/spock"
 	"healer/topology"
 )
 
@@ -24,6 +27,7 @@ type Engine interface {
 	Publications(ctx context.Context, source, target, lost string) ([]string, error)
 	Filters(ctx context.Context, source, target, lost string) (map[topology.TableName]string, error)
 	Queue(ctx context.Context, node string) (topology.TableName, error)
+	Resume(ctx context.Context, node, subscription string) (bool, error)
 	Repeats(ctx context.Context, node string) (bool, error)
 	Command(ctx context.Context, node, provider string, row map[string]string) (engine.Command, error)
 	DoneAfter(ctx context.Context, node, lost string, lsn topology.LSN, earlier int) (done bool, mark string, err error)
@@ -84,6 +88,9 @@ func (r *Replayer) Replay(ctx context.Context, p planner.Plan, l *Laggard, sessi
 	defer mesh.release()
 	defer cancel() // first, so that nothing waits for the locks of a replay that has failed
 	gap.Mesh = mesh
+	if n, _ := r.Observation().Node(l.Target); n.Engine == spock.Name { // no other engine's worker stops at a missing row
+		gap.CatchUp = mesh.catchUp
+	}
 	report, touched, err := replay.Replay(ctx, session, mesh.stream, gap)
 	// Replay has reported the outcome already.
 	_ = mesh.stream.Close(context.WithoutCancel(ctx))
@@ -115,6 +122,23 @@ func (c *replaying) Again(ctx context.Context) (*wal.Stream, error) {
 		c.stream = again
 	}
 	return again, err
+}
+
+// catchUp is replay.Gap.CatchUp. A subscription that has failed may only have lacked the part of the gap that is applied by
+// now, so it is enabled again.
+func (c *replaying) catchUp(ctx context.Context) error {
+	obs := c.r.Observation()
+	target, _ := obs.Node(c.laggard.Target)
+	subs := slices.DeleteFunc(slices.Clone(target.Subscriptions), func(s topology.Subscription) bool {
+		provider, _ := obs.Node(s.Provider)
+		return s.Provider == c.plan.Node || !provider.Reachable
+	})
+	return errors.Join(parallel.Errors(subs, func(_ int, s topology.Subscription) error {
+		if _, err := c.r.engine.Resume(ctx, target.Name, s.Name); err != nil {
+			return err
+		}
+		return c.r.engine.Barrier(ctx, []engine.Pair{{From: s.Provider, To: target.Name}})
+	})...)
 }
 
 // gapOf reads the description of the laggard's gap from the source and the target. The caller must call

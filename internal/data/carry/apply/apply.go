@@ -225,6 +225,10 @@ func (a *applier) statementFor(c *Change) (*Statement, error) {
 func (a *applier) drain(ctx context.Context) error {
 	ops := a.ops
 	a.ops, a.bytes, a.suspects = a.ops[:0], 0, 0
+	ops, err := a.awaitLateRows(ctx, ops)
+	if err != nil {
+		return err
+	}
 	if err := a.readOvertaken(ctx, ops); err != nil {
 		return a.fail(ctx, err)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -87,6 +88,10 @@ type Clashes struct {
 	Referee Referee
 	// Order is nil unless the target has other links that may remove a duplicate; see overtaken.go.
 	Order Order
+	// CatchUp waits until the target has applied what its other providers have committed. If it is nil, an UPDATE does not
+	// wait for its row. waited is the time that UPDATEs have waited; see late.go.
+	CatchUp func(context.Context) error
+	waited  time.Duration
 	// resolved counts the clashes by table. screener is nil until a table is screened; see screen.go.
 	resolved map[topology.TableName]int
 	screener Screener

@@ -51,6 +51,9 @@ type Gap struct {
 	// Concede calls unblock.Concede (rescue.Concede) with connections to all survivors. It is needed when such a row blocks
 	// their apply workers. If it is nil, that is a Fault.
 	Concede func(ctx context.Context, c unblock.Concession) (bool, error)
+	// CatchUp waits until the target has applied what its other providers have committed. If it is set, an UPDATE of a row that
+	// the target lacks waits for that row, as long as it may yet arrive.
+	CatchUp func(ctx context.Context) error
 	// ClashWait is how long the survivors may take to exchange their changes before they
 	// count as blocked: 15 seconds by default.
 	ClashWait time.Duration

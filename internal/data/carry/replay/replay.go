@@ -37,6 +37,7 @@ func Replay(ctx context.Context, s *apply.Session, stream *wal.Stream, gap Gap) 
 	gap = gap.complete()
 	report := apply.Report{From: s.Progress(), To: s.Progress()}
 	known := &passMemory{Clashes: apply.NewClashes(), outcomes: map[changeID]*outcome{}}
+	known.CatchUp = gap.CatchUp
 	for {
 		touched, err := pass(ctx, s, stream, gap, &report, known)
 		report.To = s.Progress()
