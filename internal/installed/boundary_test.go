@@ -158,9 +158,9 @@ func TestSourceTrustsNoNameAndAwaitsNoAdvisoryLock(t *testing.T) {
 	for pattern, want := range map[string][]string{
 		// It gives up after two milliseconds.
 		`pg_advisory(_xact)?_lock`: {"let_through"},
-		// They check the role, the role's own restore, and that the session is an applier.
+		// They check the role, the role's own restore, an agent's own name, and that the session is an applier or a gate.
 		`[( ]application_name(,| [!=~]+ '[^'])|current_setting\('application_name`: {
-			"agent_sessions", "follows_ended_restore", "steer_gates",
+			"agent_sessions", "follows_ended_restore", "serves", "steer_gates",
 		},
 		`(current_setting|choice)\('healer`: {"caller", "find_notes", "locks_writes", "note_failed_write", "opts_out", "order_statement"},
 	} {

@@ -1,12 +1,8 @@
 -- A table with its partitions and the tables that inherit from it.
 CREATE OR REPLACE FUNCTION healer_ddl.tree(rel oid) RETURNS SETOF oid LANGUAGE plpgsql STABLE ROWS 5 AS $$
 BEGIN
-	IF EXISTS (SELECT FROM pg_inherits WHERE inhparent = rel) THEN
-		RETURN QUERY
-		WITH RECURSIVE t(id) AS (SELECT rel UNION SELECT inhrelid FROM pg_inherits JOIN t ON inhparent = t.id) TABLE t;
-	ELSE
-		RETURN NEXT rel;
-	END IF;
+	RETURN NEXT rel;
+	RETURN QUERY SELECT DISTINCT healer_ddl.tree(inhrelid) FROM pg_inherits WHERE inhparent = rel;
 END $$;
 
 -- The publications that have a table, by name, through an ancestor, through a schema or as one of all tables.

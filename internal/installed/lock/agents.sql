@@ -95,8 +95,7 @@ CREATE OR REPLACE FUNCTION healer_ddl.steer_gates(migration text, opened integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
-	sessions record;
-	harmless integer[];
+	seen record;
 	gates jsonb;
 BEGIN
 	PERFORM pg_cancel_backend(pid)
@@ -106,36 +105,35 @@ BEGIN
 	PERFORM healer_ddl.raise_flag('sealed', unnest(sealed), true);
 	SELECT count(*) FILTER (WHERE backend_type = 'client backend') AS clients,
 		array_agg(pid) FILTER (WHERE coalesce(wait_event_type, 'IO') IN ('IO', 'LWLock')) AS running,
-		array_agg(pid) FILTER (WHERE backend_xid IS NOT NULL AND NOT starts_with(application_name, 'healer: waiting')
+		array_agg(pid) FILTER (WHERE backend_xid IS NOT NULL AND application_name !~ '^healer: waiting'
 			AND coalesce(wait_event_type, '') NOT IN ('Lock', 'Activity', 'Client')) AS writing,
 		bool_or(application_name = 'healer: gate ' || migration) AS gated
-	INTO sessions FROM pg_stat_get_activity(NULL);
-	IF sessions.gated THEN
-		harmless := ARRAY(
-			SELECT pid FROM healer_ddl.appliers() UNION ALL SELECT pid FROM healer_ddl.agent_sessions('healer: gate'));
+	INTO seen FROM pg_stat_get_activity(NULL);
+	IF seen.gated THEN
 		SELECT jsonb_object_agg(pid, jsonb_build_object('closed', closed, 'users', ARRAY(
 			SELECT unnest(pg_blocking_pids(pid))
 			UNION SELECT coalesce(l.pid, 0) FROM healer_ddl.locks() l
 				WHERE NOT closed AND relation = rel AND mode ~ '^(Access)?Exclusive'
-			EXCEPT SELECT unnest(harmless))))
+			EXCEPT SELECT pid FROM healer_ddl.appliers()
+			EXCEPT SELECT pid FROM healer_ddl.agent_sessions('healer: gate'))))
 		INTO gates FROM healer_ddl.gates() g WHERE g.migration = steer_gates.migration;
 	END IF;
 	RETURN jsonb_build_object(
 		'reusable', true,
 		'outdated', healer_ddl.switched_off()
 			OR (SELECT strpos(prosrc, 'take_gates') = 0 FROM pg_proc WHERE oid = 'healer_ddl.apply'::regproc),
-		'free', current_setting('max_connections')::integer - sessions.clients,
+		'free', current_setting('max_connections')::integer - seen.clients,
 		'fences', ARRAY(SELECT roname FROM pg_replication_origin WHERE starts_with(roname, 'healer:fence:')),
 		'healing', EXISTS (
 			SELECT FROM pg_replication_origin
 			WHERE starts_with(roname, format('healer:link:%s:', current_database()))
 				AND roname ~ ':(duplicate_key|schema_mismatch):[^:]*$'),
-		'decoding', ARRAY(SELECT slot_name FROM pg_replication_slots WHERE active_pid = ANY (sessions.running)),
+		'decoding', ARRAY(SELECT slot_name FROM pg_replication_slots WHERE active_pid = ANY (seen.running)),
 		'progress', (
 			SELECT jsonb_object_agg(external_id, remote_lsn) FROM pg_replication_origin_status
 			WHERE external_id IS NOT NULL),
 		'working', ARRAY(
 			SELECT roname FROM healer_ddl.appliers() JOIN pg_replication_origin ON hashtext(roname) = link
-			WHERE sessions.writing IS NOT NULL AND pid = ANY (sessions.writing)),
+			WHERE seen.writing IS NOT NULL AND pid = ANY (seen.writing)),
 		'gates', gates);
 END $$;

@@ -252,7 +252,8 @@ BEGIN
 			array_agg(rel) FILTER (WHERE closed AND taken) AS taken,
 			array_agg(pid) FILTER (WHERE closed AND taken) AS pids
 		INTO g FROM healer_ddl.gates() t WHERE t.migration = take_gates.migration;
-		PERFORM healer_ddl.note('closed', g.taken::text), healer_ddl.note('gates', g.pids::text), healer_ddl.take_pass();
+		PERFORM healer_ddl.note('closed', g.taken::text), healer_ddl.note('gates', g.pids::text);
+		PERFORM healer_ddl.take_pass();
 		EXIT WHEN g.kept IS NOT TRUE;
 		EXECUTE coalesce('LOCK ' || g.left || ' IN SHARE MODE', 'SELECT pg_sleep(0.002)');
 	END LOOP;
