@@ -27,11 +27,12 @@ func TestMigrationsArriveWhole(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			mesh := setUp(t)
+			cleaner := mesh.session("n1", mesh.role).PgConn()
 			for _, migration := range strings.Split(string(text), "== ")[1:] {
 				name, sql, _ := strings.Cut(migration, "\n")
 				t.Run(name, func(t *testing.T) {
 					l := mesh.with(t)
-					l.migrate("DROP SCHEMA IF EXISTS public, other CASCADE; CREATE SCHEMA public")
+					l.Must(cleaner.Exec(t.Context(), "DROP SCHEMA IF EXISTS public, other CASCADE; CREATE SCHEMA public").Close())
 					l.migrate(strings.Split(sql, "\n--\n")...)
 					journaltest.Alike(l.Lab, "n1")
 				})

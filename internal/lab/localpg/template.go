@@ -18,10 +18,6 @@ const superuser = "postgres"
 // tests do not depend on the machine's locale.
 func initdbArgs(major int) []string {
 	args := []string{"--no-sync", "--no-instructions", "--auth=trust", "--username=" + superuser, "--encoding=UTF8", "--locale=C"}
-	if major >= 16 {
-		// The first WAL file has holes in place of zeroes, so its copies cost nothing.
-		args = append(args, "--set=wal_init_zero=off")
-	}
 	if major >= 17 {
 		args = append(args, "--locale-provider=builtin", "--builtin-locale=C.UTF-8")
 	}
@@ -36,7 +32,7 @@ func (c *cache) template(ctx context.Context, inst Installation) (string, error)
 	if err != nil {
 		return "", err
 	}
-	name := fmt.Sprintf("template-%s-%s-u%d", inst.Version, shortHash(append(args, identity)...), c.acc.uid)
+	name := fmt.Sprintf("template-%s-%s-u%d", inst.Version, shortHash(append(args, identity, "slim")...), c.acc.uid)
 	dir, err := c.entry(ctx, name, func(dir string) error {
 		data := filepath.Join(dir, "data")
 		if err := os.Mkdir(data, 0o700); err != nil {
@@ -45,12 +41,52 @@ func (c *cache) template(ctx context.Context, inst Installation) (string, error)
 		if err := c.acc.own(data); err != nil {
 			return err
 		}
-		return c.runOn(ctx, data, inst.program("initdb"), args...)
+		if err := c.runOn(ctx, data, inst.program("initdb"), args...); err != nil {
+			return err
+		}
+		return errors.Join(removeMaps(data), hollowWAL(data))
 	})
 	if err != nil {
 		return "", fmt.Errorf("make a template of PostgreSQL %s: %w", inst.Version, err)
 	}
 	return filepath.Join(dir, "data"), nil
+}
+
+// removeMaps removes the catalogs' free space and visibility maps. They are a quarter of the files that each server has to
+// copy, and PostgreSQL makes them again when it wants them.
+func removeMaps(data string) error {
+	for _, fork := range []string{"*_fsm", "*_vm"} {
+		files, err := filepath.Glob(filepath.Join(data, "base", "*", fork))
+		if err != nil {
+			return err
+		}
+		for _, file := range files {
+			if err := os.Remove(file); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// hollowWAL makes a hole of what initdb has logged before its last checkpoint, a quarter of the bytes to copy. The first
+// page stays, because it identifies the file.
+func hollowWAL(data string) error {
+	const page = 8192
+	path := filepath.Join(data, "pg_wal", "000000010000000000000001")
+	wal, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	end := len(bytes.TrimRight(wal, "\x00"))
+	kept := (end/page - 1) * page // the checkpoint may begin on the page before the last
+	f, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	_, headErr := f.Write(wal[:page])
+	_, tailErr := f.WriteAt(wal[kept:end], int64(kept))
+	return errors.Join(headErr, tailErr, f.Truncate(int64(len(wal))), f.Close())
 }
 
 // runOn runs a program of PostgreSQL on a data directory, as its owner.
