@@ -34,7 +34,7 @@ END $healer$`
 // which the plain form exceeds by half even without its comments.
 func Packed(role string) string {
 	var lines strings.Builder
-	for line := range slices.Chunk(compress(forRole(bare(template()), db.QuoteLiteral(role))), 120) {
+	for line := range slices.Chunk(compress(forRole(bare(template()), db.QuoteLiteral(role))), 360) {
 		lines.WriteString(base64.StdEncoding.EncodeToString(line) + "\n")
 	}
 	return fmt.Sprintf(unpackSQL, Version, lines.String())

@@ -20,7 +20,7 @@ func TestVersionRisesWithTheCode(t *testing.T) {
 		8:  "1887b9ce058b",
 		9:  "3912fb512073",
 		10: "927091a814a1",
-		11: "14485a1f48cf",
+		11: "3400b599b4b8",
 	}
 	digest := fmt.Sprintf("%.6x", sha256.Sum256([]byte(bare(template()))))
 	if digests[Version] != digest {

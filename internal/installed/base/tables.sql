@@ -1,9 +1,7 @@
 -- A table with its partitions and the tables that inherit from it.
-CREATE OR REPLACE FUNCTION healer_ddl.tree(rel oid) RETURNS SETOF oid LANGUAGE plpgsql STABLE ROWS 5 AS $$
-BEGIN
-	RETURN NEXT rel;
-	RETURN QUERY SELECT DISTINCT healer_ddl.tree(inhrelid) FROM pg_inherits WHERE inhparent = rel;
-END $$;
+CREATE OR REPLACE FUNCTION healer_ddl.tree(rel oid) RETURNS SETOF oid LANGUAGE sql STABLE ROWS 5 AS $$
+	WITH RECURSIVE t(id) AS (SELECT rel UNION SELECT inhrelid FROM pg_inherits JOIN t ON inhparent = t.id) TABLE t
+$$;
 
 -- The publications that have a table, by name, through an ancestor, through a schema or as one of all tables.
 CREATE OR REPLACE FUNCTION healer_ddl.publications_of(rel oid) RETURNS SETOF pg_publication

@@ -38,7 +38,6 @@ BEGIN
 		RETURN true;
 	END IF;
 	PERFORM healer_ddl.raise_flag('server', migration::integer, true);
-	PERFORM pg_stat_clear_snapshot();
 	RETURN NOT EXISTS (SELECT FROM pg_locks JOIN healer_ddl.agent_sessions('') USING (pid)
 		WHERE classid = migration AND healer_ddl.is_flag(objid, 'server') AND pid <> pg_backend_pid());
 END $$;

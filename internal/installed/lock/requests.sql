@@ -27,13 +27,11 @@ CREATE OR REPLACE FUNCTION healer_ddl.wake_agents() RETURNS boolean LANGUAGE sql
 	SELECT abs(extract(epoch FROM clock_timestamp()) - last_value) < 5 FROM healer_ddl.woken
 $$;
 
--- Spares the agents their logins if one has just served a migration, and expects the next. It reports whether one does.
-CREATE OR REPLACE FUNCTION healer_ddl.nudge_agent() RETURNS boolean LANGUAGE plpgsql AS $$
-BEGIN
-	PERFORM setval('healer_ddl.woken', extract(epoch FROM clock_timestamp())::bigint), pg_cancel_backend(pid)
-	FROM healer_ddl.agent_sessions('healer: awaiting migrations soon');
-	RETURN FOUND;
-END $$;
+-- Spares the agents their logins if one has just served a migration, and expects the next. It is NULL if none does.
+CREATE OR REPLACE FUNCTION healer_ddl.nudge_agent() RETURNS boolean LANGUAGE sql AS $$
+	SELECT setval('healer_ddl.woken', extract(epoch FROM clock_timestamp())::bigint) > 0 AND pg_cancel_backend(pid)
+	FROM healer_ddl.agent_sessions('healer: awaiting migrations soon')
+$$;
 
 -- The agent's answer to this transaction: the number of a request, a word, and what that is about.
 CREATE OR REPLACE FUNCTION healer_ddl.agent_answer(OUT agent text, OUT words text[]) LANGUAGE sql AS $$
