@@ -115,6 +115,35 @@ func TestSpockDiscardsAreRepairedWithAllNodesUp(t *testing.T) {
 	}
 }
 
+// The trigger notes the coins that a reader could have seen beside the ledger's new row.
+func TestSpockDiscardsGetTheirAmountsFirst(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, localpg.Options{
+		Engine: localpg.Spock, Conf: map[string]string{"spock.exception_behaviour": "transdiscard"},
+		Schema: []string{purseTable + "ALTER TABLE purse ALTER coins" + asDelta, `CREATE TABLE ledger (id int PRIMARY KEY);
+			CREATE SEQUENCE seen;
+			CREATE FUNCTION look() RETURNS trigger LANGUAGE plpgsql AS
+				$$ BEGIN PERFORM setval('public.seen', coins) FROM public.purse; RETURN NULL; END $$;
+			CREATE TRIGGER look AFTER INSERT ON ledger FOR EACH ROW EXECUTE FUNCTION look();
+			ALTER TABLE ledger ENABLE REPLICA TRIGGER look`},
+	}, nil)
+	c.cfg.Verification = config.Verification{Repair: config.RepairRows, Interval: time.Second}
+	c.startAll()
+	for _, n := range c.Mesh.Names() {
+		c.historyHolds(n, 0, 16)
+	}
+	c.Exec("n1", "INSERT INTO purse VALUES (1, 100)")
+	c.CaughtUp()
+	c.Exec("n2", `ALTER TABLE ledger ADD CONSTRAINT refuses CHECK (false) NOT VALID`)
+	c.Exec("n1", `UPDATE purse SET coins = coins + 10; INSERT INTO ledger VALUES (1)`)
+	c.CaughtUp()
+	c.Exec("n2", `ALTER TABLE ledger DROP CONSTRAINT refuses`)
+	c.allHave(`SELECT concat(coins, ' ', (SELECT count(*) FROM ledger)) FROM purse`, "110 1")
+	if seen := c.Text("n2", `SELECT last_value::text FROM seen`); seen != "110" {
+		t.Errorf("the ledger's row came while the purse had %s coins", seen)
+	}
+}
+
 // A duplicate stops the links of a mesh that discards nothing. Once an operator has skipped it, a repair settles it.
 func TestSpockDuplicateIsSkippedAndRepaired(t *testing.T) {
 	t.Parallel()

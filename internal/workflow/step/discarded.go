@@ -11,6 +11,7 @@ import (
 	"healer/internal/data/compare/rowsync"
 	"healer/internal/data/repair/repairs"
 	"healer/internal/mesh"
+	"healer/internal/sql/schema"
 	"healer/internal/subtables"
 	"healer/topology"
 )
@@ -32,7 +33,7 @@ func (d Discards) Compare(ctx context.Context, found []subtables.Discarded) (row
 	if err != nil {
 		return rowsync.Outcome{}, err
 	}
-	return d.run(ctx, specs, true)
+	return d.repair(ctx, specs)
 }
 
 // CompareAll is like Compare, but also checks the tables that may differ by design, without repairing them. It fails unless all
@@ -42,7 +43,7 @@ func (d Discards) CompareAll(ctx context.Context, found []subtables.Discarded) (
 	if err != nil {
 		return 0, err
 	}
-	res, err := d.run(ctx, specs, true)
+	res, err := d.repair(ctx, specs)
 	err = cmp.Or(err, unequal(res))
 	if err != nil {
 		return res.Repaired, err
@@ -59,6 +60,46 @@ func (d Discards) CompareAll(ctx context.Context, found []subtables.Discarded) (
 func unequal(res rowsync.Outcome) error {
 	res.Unsettled = rowsync.Found{}
 	return res.Err()
+}
+
+// repair begins with the tables that have delta-apply columns. A repair commits row by row, and in this order no reader sees
+// a transaction's other rows, such as its entry in a ledger, without its amounts.
+func (d Discards) repair(ctx context.Context, specs []rowsync.Spec) (rowsync.Outcome, error) {
+	sums, err := d.withSums(ctx, specs)
+	if err != nil {
+		return rowsync.Outcome{}, err
+	}
+	first, err := d.run(ctx, sums, true)
+	if err != nil {
+		return first, err
+	}
+	res, err := d.run(ctx, specs, true) // with them again, because their rows may have lacked parents
+	res.Repaired += first.Repaired
+	res.Report.Repaired += first.Report.Repaired
+	return res, err
+}
+
+// withSums returns the tables that have to be repaired ahead of the others.
+func (d Discards) withSums(ctx context.Context, specs []rowsync.Spec) (sums []rowsync.Spec, _ error) {
+	if !d.Options.Repair || len(specs) < 2 {
+		return nil, nil
+	}
+	conns, release, err := d.Group.Sessions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	names := make([]topology.TableName, len(specs))
+	for i, s := range specs {
+		names[i] = s.Name
+	}
+	tables, err := schema.ReadTables(ctx, conns[0], names)
+	for i, t := range tables {
+		if t != nil && len(t.Deltas()) > 0 {
+			sums = append(sums, specs[i])
+		}
+	}
+	return sums, err
 }
 
 // run compares the tables. With onlyMustMatch it skips those that may differ by design. Without, it compares
