@@ -43,7 +43,7 @@ func (w World) mayActOn(node string) bool {
 // apply workers retry automatically, but Spock stops at the first change to a missing row, even if that row is merely late.
 type Resumption struct {
 	Subscription topology.Subscription
-	// Bring is set if the missing rows are not merely late, and must be copied to the node first.
+	// Bring is set if enabling alone has not helped: the missing rows must first come by the other links, or be copied.
 	Bring bool
 }
 
@@ -52,8 +52,8 @@ func (r Resumption) Tried() string {
 	return "enable " + r.Subscription.Name + " at " + r.Subscription.Progress.String()
 }
 
-// Brought returns the key in Notes.Resumes that records that rows had to be copied. The next missing rows are
-// then probably not merely late either.
+// Brought returns the key in Notes.Resumes that records that rows had to be brought. The next missing rows
+// then probably have to be brought too.
 func (r Resumption) Brought() string { return "rows missed by " + r.Subscription.Name }
 
 func (w World) toResume() (out []Resumption) {

@@ -3,6 +3,7 @@ package clustertest
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -205,6 +206,29 @@ func TestSpockGetsAMissedRowWithItsParents(t *testing.T) {
 	c.script("n1", `UPDATE member SET note = 'updated'; INSERT INTO entry VALUES ('n1', 1, '{}')`)
 	c.allHave(`SELECT count(*)::text FROM entry, member m JOIN team t ON t.name = m.team WHERE note = 'updated'`, "1")
 	c.allHave(`SELECT count(*)::text FROM team`, "3")
+}
+
+// Each of n1's links stops at a row that the other has yet to bring, so a copy of it would get amounts twice.
+func TestSpockLinksThatWaitForEachOtherGetNoCopy(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, localpg.Options{Engine: localpg.Spock}, nil)
+	c.startAll()
+	c.Mesh.Link("n3", "n1").Cut()
+	for i, node := range []string{"n3", "n2", "n3", "n2", "n3", "n2"} {
+		c.script(node, fmt.Sprintf(`UPDATE account SET amount = 1 WHERE id = %d; INSERT INTO account VALUES (%d, 'new', 0)`, i, i+1))
+		c.CaughtUp("n2", "n3")
+	}
+	c.Eventually("n2's link has failed again", func() error {
+		if pgtest.Value[int](c.Lab, "n1", `SELECT count(*) FROM spock.exception_log WHERE operation = 'SUB_DISABLE'`) < 2 {
+			return errors.New("it has not")
+		}
+		return nil
+	})
+	c.Must(c.Mesh.Heal())
+	c.allHave(`SELECT concat(count(*), ' ', sum(amount)) FROM account`, "6 5")
+	if log := c.agents["n1"].log.String(); strings.Contains(log, "inserted rows that an apply worker could not find") {
+		t.Errorf("rows were copied:\n%s", log)
+	}
 }
 
 // The returned node's own agent would supply the row too, so it stays down.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"sync"
 	"time"
 
 	"healer/config"
@@ -218,7 +217,7 @@ func (r *run) rejoin() *rejoin.Run {
 	w := rejoin.New(r.Engine, r.gaps(), r.waiter, r)
 	w.Links = r.duplicates
 	r.waiter.Supply = missed.Supplier{
-		Engine: r.Engine, Servers: r.Servers, Seen: r.job.Observation, Repair: r.waiter.Repair, Log: r.Log, Tried: &sync.Map{},
+		Engine: r.Engine, Servers: r.Servers, Seen: r.job.Observation, Repair: r.waiter.Repair, Log: r.Log,
 	}.UnlessLate
 	if r.deliversUnsent() {
 		w.DeliversUnsent = true

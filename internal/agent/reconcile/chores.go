@@ -150,7 +150,7 @@ func (s *Scheduler) resumeHalted(ctx context.Context, w planner.World, r planner
 	} else {
 		res.Enabled, err = s.Engine.Resume(ctx, s.Node, r.Subscription.Name)
 	}
-	if res.Supplied {
+	if res.Missed {
 		tried.Failed(r.Brought(), false, w.Now)
 	}
 	if err != nil || res.Enabled {

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"healer/internal/data/compare/rowsync"
@@ -35,12 +34,10 @@ type Supplier struct {
 	Seen    topology.Observation
 	Repair  *repairs.Repair
 	Log     *slog.Logger
-	// Tried is the memory of UnlessLate.
-	Tried *sync.Map
 }
 
-// Result says whether rows were supplied, and whether the subscription is enabled.
-type Result struct{ Supplied, Enabled bool }
+// Result says whether the subscription has missed rows, and whether it was enabled.
+type Result struct{ Missed, Enabled bool }
 
 // missed holds the rows that an apply worker on node has to update but cannot find. provider is the provider of its
 // subscription.
@@ -59,15 +56,25 @@ type missed struct {
 	placeholders []engine.MissedRow
 }
 
-// Resume enables a subscription whose apply worker has stopped at a missing row, where the row is not merely delayed.
-// There are two cases:
+// Resume enables a subscription whose apply worker has stopped at a missing row. It supplies the row unless that is
+// only late.
+func (s Supplier) Resume(ctx context.Context, node string, sub topology.Subscription) (Result, error) {
+	rows, err := s.Engine.Missed(ctx, node, sub.Name)
+	if err != nil || len(rows) == 0 || !s.late(ctx, node, sub) {
+		return s.resumeWithRows(ctx, node, sub)
+	}
+	_, err = s.Engine.Resume(ctx, node, sub.Name)
+	return Result{Missed: true, Enabled: err == nil}, err
+}
+
+// resumeWithRows is Resume for rows that will not arrive by themselves. There are two cases:
 //   - The provider has the row. After a crash, Spock may have applied an old DELETE a second time. The row is copied from the
 //     provider.
 //   - The provider lacks the row too, so it really was deleted. A placeholder is inserted, so that the rest of the transaction
 //     can be applied, and is removed immediately afterwards.
 //
 // All rows are compared afterwards, because the procedure may be interrupted.
-func (s Supplier) Resume(ctx context.Context, node string, sub topology.Subscription) (res Result, err error) {
+func (s Supplier) resumeWithRows(ctx context.Context, node string, sub topology.Subscription) (res Result, err error) {
 	m := &missed{Supplier: s, node: node, provider: sub.Provider, release: func() {}}
 	m.rows, err = s.Engine.Missed(ctx, node, sub.Name)
 	if err != nil || len(m.rows) == 0 {
@@ -85,7 +92,7 @@ func (s Supplier) Resume(ctx context.Context, node string, sub topology.Subscrip
 	}
 	s.Log.Warn("inserted rows that an apply worker could not find, so that replication can continue",
 		"node", node, "subscription", sub.Name, "rows", len(m.rows), "deleted", len(m.placeholders))
-	res.Supplied = true
+	res.Missed = true
 	res.Enabled, err = s.Engine.Resume(ctx, node, sub.Name)
 	if res.Enabled && len(m.placeholders) > 0 {
 		m.awaitPassed(ctx, sub)
