@@ -13,6 +13,9 @@ import (
 // minAge is how long a problem must persist before it is reported, because a migration that is run node by node takes a while.
 const minAge = 30 * time.Second
 
+// unreadLimit is for how long a schema that cannot be read delays the report of problems, which may be those of other nodes.
+const unreadLimit = 2 * time.Minute
+
 // Baseline lists the problems that already existed when the agent first saw each pair of nodes together. They do not affect the
 // status, or else upgrading Healer would turn a mesh with harmless differences unhealthy. It is stored as JSON.
 type Baseline struct {

@@ -47,6 +47,8 @@ type Watcher struct {
 	latest map[string]*catalog.Snapshot
 	fresh  Report
 	ages   ages
+	// confirmed is when the last poll began that left no schema unread.
+	confirmed time.Time
 
 	settling atomic.Bool
 }
@@ -89,10 +91,14 @@ func (w *Watcher) Changed() <-chan struct{} { return w.changed }
 // Settling reports whether Check is leaving a schema unread, because it keeps changing; see Options.Settle.
 func (w *Watcher) Settling() bool { return w.settling.Load() }
 
-// Lasting returns the problems that are not among the pre-existing ones and have existed for at least minAge.
+// Lasting returns the problems that are not among the pre-existing ones and have existed for at least minAge. They do not
+// age while a schema is unread, because the migration that keeps it busy may have reached all nodes by now.
 func (w *Watcher) Lasting(now time.Time) Report {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if now.Sub(w.confirmed) < unreadLimit {
+		now = w.confirmed
+	}
 	return w.ages.lasted(w.fresh, now)
 }
 
@@ -103,6 +109,7 @@ func (w *Watcher) look(ctx context.Context, force bool) (unread []string, _ erro
 		Source: w.o.Source, obs: w.o.Observation(), every: w.o.Every, settle: w.o.Settle,
 		force: force, relist: len(w.fresh.Unpublished) > 0,
 	}
+	began := time.Now()
 	nodes := Comparable(r.obs)
 	read := make([]bool, len(nodes))
 	errs := parallel.Errors(nodes, func(i int, n topology.NodeState) (err error) {
@@ -127,6 +134,11 @@ func (w *Watcher) look(ctx context.Context, force bool) (unread []string, _ erro
 	}
 	if slices.Contains(read, true) || !maps.Equal(schemasOf(states), w.compared) {
 		w.judge(states)
+	}
+	if len(unread) == 0 && !settling {
+		w.mu.Lock()
+		w.confirmed = began
+		w.mu.Unlock()
 	}
 	return unread, errors.Join(errs...)
 }

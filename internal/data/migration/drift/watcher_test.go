@@ -96,6 +96,9 @@ func watch(t *testing.T, mesh *localpg.Mesh) {
 	if read, unread := w.Refresh(ctx), w.Refresh(ended); len(read) > 0 || len(unread) != 2 {
 		t.Errorf("%v are unread, and %v when no node can be read", read, unread)
 	}
+	if got := details(w.Lasting(time.Now().Add(time.Minute))); got != "" {
+		t.Errorf("after a minute in which no schema was read:\n%s", got)
+	}
 	all, err := source.Read(ctx, obs)
 	if got := details(all); err != nil || !strings.Contains(got, "index public.t.early is only on n1") || !strings.Contains(got, "to public.old,") {
 		t.Errorf("a command finds\n%s\n%v", got, err)
