@@ -12,8 +12,9 @@ import (
 // show readers the rest of its transaction without it, so the transaction waits for the row.
 
 const (
-	// lateLimit is how long a replay waits for such rows in all.
-	lateLimit = 15 * time.Second
+	// lateLimit is how long a replay waits for such rows in all. A node that gets no nearer to the gap stays closed to clients
+	// for twice as long.
+	lateLimit = 30 * time.Second
 	// lateEvery is how often it looks for a row meanwhile.
 	lateEvery = 20 * time.Millisecond
 )
