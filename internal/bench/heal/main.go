@@ -38,7 +38,7 @@ func databases() []database {
 	return []database{
 		{name: "200,000 rows", rows: 200_000, runs: 9},
 		{name: "2,000,000 rows", rows: 2_000_000, runs: 3},
-		{name: "200,000 rows, 1,000 more tables", rows: 200_000, tables: 1000, runs: 3},
+		{name: "200,000 rows, 1,000 more tables", rows: 200_000, tables: 1000, runs: 9},
 		{name: "200,000 rows, 80 ms between nodes", rows: 200_000, rtt: 80 * time.Millisecond, runs: 3},
 	}
 }

@@ -115,7 +115,7 @@ func (a *commitTimestampCheck) close(ctx context.Context, g Gap, last topology.L
 	case len(a.earlier) > 0:
 		a.earlier = slices.DeleteFunc(a.earlier, func(c committed) bool { return a.seen.has(uint32(c.xid)) }) //nolint:gosec // ids have 32 bits
 		return true, a.explain(ctx, g, a.earlier, "the replication slot has already advanced past them")
-	case a.first == 0 || !a.strict:
+	case a.first == 0 || !a.mayShowAll(g):
 		return false, nil
 	}
 	to := a.last
@@ -123,7 +123,10 @@ func (a *commitTimestampCheck) close(ctx context.Context, g Gap, last topology.L
 		to = a.next - 1
 	}
 	left, err := a.missingBetween(ctx, a.first, to, a.seen)
-	if err != nil {
+	if err != nil || len(left) == 0 {
+		return false, err
+	}
+	if all, err := a.showsAll(ctx, g); err != nil || !all {
 		return false, err
 	}
 	return false, a.explain(ctx, g, left, "either their tables are not published there, so that rows may be missing, or they changed nothing there")
@@ -148,7 +151,11 @@ func (a *commitTimestampCheck) explain(ctx context.Context, g Gap, left []commit
 	if err != nil {
 		return err
 	}
-	if !a.strict || carried {
+	all, err := a.showsAll(ctx, g)
+	if err != nil {
+		return err
+	}
+	if !all || carried {
 		found, err := a.wroteRows(ctx, a.tables(g), left)
 		if err != nil || !found {
 			return err

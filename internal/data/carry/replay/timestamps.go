@@ -44,8 +44,6 @@ type commitTimestamps struct {
 	// next is the next transaction id. originAge is the age, in transaction ids, of the source's replication origin for the
 	// origin node. Older transactions with the same replication origin id belong to some other node.
 	next, originAge int64
-	// strict is set if the publications cover everything that the source receives from the origin.
-	strict bool
 }
 
 // committed is a transaction according to the commit timestamps: its id and its time.
@@ -59,11 +57,11 @@ func (b Books) open(ctx context.Context, g Gap) (*commitTimestamps, error) {
 		}
 	}
 	got, err := db.AskAll(ctx, b.Conn, db.Configuring(b.Conn, append(db.TextSettings(), db.Set("jit", "off"))),
-		db.Statement{SQL: originAgeSQL, Params: [][]byte{[]byte(g.SourceOrigin)}}, b.showsAll(g))
+		db.Statement{SQL: originAgeSQL, Params: [][]byte{[]byte(g.SourceOrigin)}})
 	if err != nil {
 		return nil, out.wrap(err)
 	}
-	originAge, all := got[1], got[2]
+	originAge := got[1]
 	if len(originAge) == 0 {
 		return nil, fmt.Errorf("cannot replay the transactions of failed node %s from %s, because the replication origin %s that identifies them no longer exists on %[2]s; "+
 			"its subscription was probably dropped: healer recovery plan --failed %[1]s shows what is still possible", g.Origin, out.node, g.SourceOrigin)
@@ -72,7 +70,7 @@ func (b Books) open(ctx context.Context, g Gap) (*commitTimestamps, error) {
 	if err := db.Numbers(originAge[0], &id, &out.next, &out.originAge); err != nil {
 		return nil, out.wrap(err)
 	}
-	out.originIDs, out.strict = append(out.originIDs, uint32(id)), db.IsTrue(all[0][0]) //nolint:gosec // an OID
+	out.originIDs = append(out.originIDs, uint32(id)) //nolint:gosec // an OID
 	return out, nil
 }
 
@@ -87,23 +85,29 @@ FROM pg_catalog.pg_replication_origin o,
 	(SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::bigint AS next) s
 WHERE o.roname = $1`
 
-// showsAll returns a query for whether the publications cover everything that the source receives from the origin. If they do,
-// any transaction that is not in the stream is missing. The answer is false for an engine with a message queue, some of whose
-// transactions cannot be checked.
-func (b Books) showsAll(g Gap) db.Statement {
-	if len(b.Publications) == 0 || g.Queue.Name != "" {
-		return db.Statement{SQL: "SELECT false"}
+// mayShowAll is false for an engine with a message queue, some of whose transactions cannot be checked.
+func (b Books) mayShowAll(g Gap) bool { return len(b.Publications) > 0 && g.Queue.Name == "" }
+
+// showsAll reports whether the publications cover everything that the source receives from the origin. If they do,
+// any transaction that is not in the stream is missing. The server opens every table for the answer, so ask only if one is not.
+func (b *commitTimestamps) showsAll(ctx context.Context, g Gap) (bool, error) {
+	if !b.mayShowAll(g) {
+		return false, nil
 	}
 	schemas, names := make([]string, len(b.Received)), make([]string, len(b.Received))
 	for i, t := range b.Received {
 		schemas[i], names[i] = t.Schema, t.Name
 	}
-	return db.Statement{
+	got, err := db.AskAll(ctx, b.Conn, db.Statement{
 		SQL: `SELECT NOT EXISTS (SELECT * FROM unnest($1::text[], $2::text[])
 EXCEPT SELECT t.schemaname::text, t.tablename::text FROM pg_catalog.pg_publication_tables t
 	WHERE t.pubname = ANY ($3::text[]) AND t.rowfilter IS NULL)`,
 		Params: [][]byte{db.TextArray(schemas), db.TextArray(names), db.TextArray(b.Publications)},
+	})
+	if err != nil {
+		return false, b.wrap(err)
 	}
+	return db.IsTrue(got[0][0][0]), nil
 }
 
 // pageSQL selects the origin's commits that lie in the given ranges of transaction ids and are later than $3, one row per
