@@ -38,6 +38,20 @@ func readersLab(t *testing.T, servers int) (m *mesh, agent *Bus, reader *Client)
 	return m, agent, reader
 }
 
+// answered repeats the first pull from a new consumer, of which a server learns a moment after the one that leads it.
+func answered(t *testing.T, pull func() error) (err error) {
+	t.Helper()
+	until(t, "the consumer answers", func() bool { err = pull(); return !errors.Is(err, nats.ErrNoResponders) })
+	return err
+}
+
+// firstOf returns the first message of a new consumer.
+func firstOf(ctx context.Context, t *testing.T, c jetstream.Consumer) (m jetstream.Msg) {
+	t.Helper()
+	check(t, answered(t, func() (err error) { m, err = c.Next(jetstream.FetchContext(ctx)); return err }))
+	return m
+}
+
 func TestAnswersToAReaderReachNoStream(t *testing.T) {
 	t.Parallel()
 	_, agent, reader := readersLab(t, 2)
@@ -52,8 +66,7 @@ func TestAnswersToAReaderReachNoStream(t *testing.T) {
 	drained(t, agent)
 	pull, err := reader.js.CreateConsumer(ctx, stream, jetstream.ConsumerConfig{Durable: "mine", AckPolicy: jetstream.AckExplicitPolicy})
 	check(t, err)
-	first, err := pull.Next(jetstream.FetchContext(ctx))
-	check(t, err)
+	first := firstOf(ctx, t, pull)
 
 	for _, to := range []string{overheard.Subject, "other", "$JS.API.STREAM.PURGE." + stream} {
 		for subject, body := range map[string]string{
@@ -137,7 +150,8 @@ func TestWhatReadersMayDo(t *testing.T) {
 }
 
 // clientWays are the ways in which nats.go gets a stored event. The other official clients send the same requests.
-func clientWays(ctx context.Context, nc *nats.Conn, js jetstream.JetStream, legacy nats.JetStreamContext) map[string]func() error {
+func clientWays(ctx context.Context, t *testing.T, nc *nats.Conn, js jetstream.JetStream, legacy nats.JetStreamContext) map[string]func() error {
+	t.Helper()
 	stream, subject := events.Stream("app"), events.Subject("app", ">")
 	// use reads from a subscription, and ends it, which deletes the consumer that it has made.
 	use := func(sub *nats.Subscription, err error) error {
@@ -145,7 +159,7 @@ func clientWays(ctx context.Context, nc *nats.Conn, js jetstream.JetStream, lega
 			return err
 		}
 		if sub.Type() == nats.PullSubscription {
-			_, err = sub.Fetch(1, nats.Context(ctx))
+			err = answered(t, func() error { _, err := sub.Fetch(1, nats.Context(ctx)); return err })
 		} else {
 			_, err = sub.NextMsgWithContext(ctx)
 		}
@@ -172,7 +186,7 @@ func clientWays(ctx context.Context, nc *nats.Conn, js jetstream.JetStream, lega
 			if err != nil {
 				return err
 			}
-			_, err = bound.Next(jetstream.FetchContext(ctx))
+			err = answered(t, func() error { _, err := bound.Next(jetstream.FetchContext(ctx)); return err })
 			return errors.Join(err, js.DeleteConsumer(ctx, stream, "bound"))
 		},
 		"OrderedConsumer": func() error {
@@ -206,7 +220,7 @@ func readerUsesTheOfficialClients(t *testing.T, servers int) {
 	drained(t, agent)
 	legacy, err := reader.nc.JetStream(nats.Context(ctx))
 	check(t, err)
-	for name, way := range clientWays(ctx, reader.nc, reader.js, legacy) {
+	for name, way := range clientWays(ctx, t, reader.nc, reader.js, legacy) {
 		if err := way(); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -252,8 +266,7 @@ func readerLeavesTheAgentsConsumersAlone(t *testing.T, servers int) {
 	// The hook has one event in progress, and another waits.
 	hook, err := agent.js.CreateConsumer(ctx, stream, jetstream.ConsumerConfig{Durable: "hook", AckWait: time.Hour})
 	check(t, err)
-	running, err := hook.Next(jetstream.FetchContext(ctx))
-	check(t, err)
+	running := firstOf(ctx, t, hook)
 	stop, err := agent.Subscribe(ctx, events.Filter{InOrder: true}, func(events.Event) {})
 	check(t, err)
 	defer stop()
@@ -291,8 +304,7 @@ func readerLeavesTheAgentsConsumersAlone(t *testing.T, servers int) {
 	// Nor does the empty answer to an acknowledgement act as such a request.
 	mine, err := reader.js.CreateConsumer(ctx, stream, jetstream.ConsumerConfig{Durable: "mine"})
 	check(t, err)
-	own, err := mine.Next(jetstream.FetchContext(ctx))
-	check(t, err)
+	own := firstOf(ctx, t, mine)
 	for _, to := range []string{next, consumerAPI + "DELETE." + stream + ".hook"} {
 		check(t, reader.nc.PublishRequest(own.Reply(), to, nil))
 	}
