@@ -110,11 +110,15 @@ func TestStoryOfACrash(t *testing.T) {
 	story := all[before:]
 	slices.SortStableFunc(story, func(a, b events.Event) int { return a.Time.Compare(b.Time) })
 	var got strings.Builder
+	begun := map[string]bool{}
 	for _, e := range story {
 		ofTheStart := e.Kind() == events.SlotCreated || e.Kind() == events.PrimaryChanged
 		// If another agent gets the lock first, it delivers n1's last transaction in a run of its own.
 		helps := e.Subject != "n1" && slices.Contains([]events.Kind{events.RecoveryPlanned, events.RecoveryStarted, runend.Kind}, e.Kind())
-		if !ofTheStart && !helps {
+		// If n1's agent joins a rejoin that is half done, it announces a plan for the rest.
+		joins := e.Kind() == events.RecoveryPlanned && e.Source == "/healer/app/n1" && begun[e.Recovery]
+		begun[e.Recovery] = true
+		if !ofTheStart && !helps && !joins {
 			got.WriteString(told(e))
 		}
 	}
