@@ -214,9 +214,9 @@ func (r *run) ready(ctx context.Context) error {
 	return r.lab.WaitStandbys(ctx)
 }
 
-// releaseTime is how long a lock may remain that an agent is about to release: that is no
-// leak.
-const releaseTime = 5 * time.Second
+// releaseTime is how long a lock or a mark may remain that an agent is about to release: that is no leak. Agents look for
+// the marks of a migration only every 5 seconds, and then need a run to remove them.
+const releaseTime = 10 * time.Second
 
 // judge waits until the cluster is at rest, reads everything, and calls the checkers.
 func (r *run) judge(ctx context.Context) error {
@@ -243,7 +243,7 @@ func (r *run) judge(ctx context.Context) error {
 		}
 		found = check.Check(*x)
 		passing := slices.ContainsFunc(found, func(v check.Violation) bool { return v.Checker == "leaks" })
-		if !passing || time.Since(begin) > releaseTime || !beat.Sleep(ctx, releaseTime/10) {
+		if !passing || time.Since(begin) > releaseTime || !beat.Sleep(ctx, releaseTime/20) {
 			break
 		}
 	}
