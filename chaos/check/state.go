@@ -53,7 +53,7 @@ func leaks(f *facts) (found []string) {
 		}{
 			{"slot", s.Left.Slots, nil},
 			{"fence mark of", s.Left.Fences, f.lost},
-			{"mark", s.Left.Marks, f.bars},
+			{"mark", s.Left.Marks, f.awaitsLost},
 			{"disabled subscription to", s.Left.Disabled, f.lost},
 			{"lock", s.Left.Locks, nil},
 			{"prepared transaction", s.Left.Prepared, nil},
@@ -71,9 +71,13 @@ func leaks(f *facts) (found []string) {
 // lost reports whether a node was lost at the end.
 func (f *facts) lost(node string) bool { return slices.Contains(f.Lost, node) }
 
-// bars reports whether a mark bars a lost node, or says that rows have to be compared
+// awaitsLost reports whether a mark bars a lost node, or says that rows have to be compared
 // with it when it is back. The backlog of any node may wait for the recovery of a lost one.
-func (f *facts) bars(mark string) bool {
+// So does the mark of a tail that has been undone, because the lost node has yet to skip that tail.
+func (f *facts) awaitsLost(mark string) bool {
+	if strings.HasPrefix(mark, "healer:tail:") {
+		return len(f.Lost) > 0 && strings.HasSuffix(mark, ":undone")
+	}
 	return slices.ContainsFunc(f.Lost, func(n string) bool {
 		about := strings.HasPrefix(mark, "healer:bar:") || strings.HasPrefix(mark, "healer:owed:")
 		return about && (strings.Contains(mark, ":"+n+":") || strings.Contains(mark, "="+topology.BacklogRows) || strings.Contains(mark, "="+topology.DelayedRows))
