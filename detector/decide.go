@@ -251,7 +251,7 @@ func (j *Judge) adoptPeerConclusions(n *node, now time.Time) {
 		// one, so that they agree on the incarnation.
 		if !n.open {
 			n.open, n.openedAt, n.lost = true, now, *r.Failed
-			n.addFailure(now)
+			j.addFailure(n, now)
 		} else if lessIdentity(n.lost, *r.Failed) {
 			n.lost = *r.Failed
 		}
@@ -371,12 +371,12 @@ func (j *Judge) fail(n *node, before Life, now time.Time) {
 		n.begin(n.episode + 1)
 	case n.open && n.answered:
 		n.openedAt = now
-		n.addFailure(now)
+		j.addFailure(n, now)
 		return
 	case n.open:
 		return
 	}
-	n.addFailure(now)
+	j.addFailure(n, now)
 	n.open, n.openedAt, n.lost = true, now, n.identity()
 	j.reissue(n)
 }

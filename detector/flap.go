@@ -9,13 +9,17 @@ import (
 // hold-down has long reached its maximum.
 const maxFailures = 32
 
-// addFailure notes a failure of the node at now.
-func (n *node) addFailure(now time.Time) {
+// addFailure notes a failure of the node at now. When a partition ends, old reports arrive one by one, and each can turn the
+// verdict. So a failure counts only if the members have had time to probe the node since the last one.
+func (j *Judge) addFailure(n *node, now time.Time) {
+	n.answered = false
+	if last := len(n.failures) - 1; last >= 0 && now.Sub(n.failures[last]) < j.rules.RefuteWithin {
+		return
+	}
 	n.failures = append(n.failures, now)
 	if len(n.failures) > maxFailures {
 		n.failures = slices.Clone(n.failures[len(n.failures)-maxFailures:])
 	}
-	n.answered = false
 }
 
 // trackStability updates the time since which the node has been answering without being accused, and forgets

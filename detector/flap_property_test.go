@@ -87,3 +87,20 @@ func TestFlappingNodeIsHeldDown(t *testing.T) {
 		t.Error("no run held a node down: the property was not tested")
 	}
 }
+
+// Reports that arrive one by one can turn the verdict several times in a moment.
+func TestVerdictsInQuickSuccessionAreOneFailure(t *testing.T) {
+	for apart, want := range map[time.Duration]int{25 * time.Millisecond: 1, 200 * time.Millisecond: 3} {
+		now := time.Unix(1000, 0)
+		j := NewJudge("n1", []string{"n1", "n2", "n3"}, Rules{}, nil, now)
+		for i, c := range []Condition{Answered, Refused, Answered, Refused, Answered, Refused} {
+			now = now.Add(apart)
+			j.Report("n3", Finding{Condition: c, Identity: life(1)}, now)
+			j.Merge(Evidence{Observer: "n2", Subject: "n3", Seq: uint64(i + 1), Condition: c}, now) //nolint:gosec // an index
+			j.Evaluate(now)
+		}
+		if v := j.Verdicts()[2]; v.Life != LifeFailed || len(v.Failures) != want {
+			t.Errorf("reports %s apart: %s after %d failures, want failed after %d", apart, v.Life, len(v.Failures), want)
+		}
+	}
+}
