@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"healer/internal/data/migration/catalog"
+	"healer/internal/data/migration/tablelock"
 	"healer/topology"
 )
 
@@ -116,24 +117,28 @@ func (f *nodeTracker) look(ctx context.Context, r round, n topology.NodeState, e
 func (f *nodeTracker) readIfChanged(ctx context.Context, r round, node string, force bool) (read bool, err error) {
 	began := time.Now()
 	if f.schema != nil {
-		var sign string
-		if err := r.Servers[node].JSON(ctx, &sign, "SELECT to_jsonb("+catalog.Sign()+")"); err != nil {
+		var now struct {
+			Sign      string
+			Deploying bool
+		}
+		sql := "SELECT jsonb_build_object('sign', " + catalog.Sign() + ", 'deploying', " + tablelock.Deploying + ")"
+		if err := r.Servers[node].JSON(ctx, &now, sql); err != nil {
 			return false, err
 		}
 		f.signed, f.signCost = began, max(0, time.Since(began)-r.Servers[node].RoundTrip())
 		f.changes.sign = cmp.Or(f.changes.sign, f.schema.Sign)
-		f.changes = f.changes.next(sign, began, r.every, r.settle)
+		f.changes = f.changes.next(now.Sign, now.Deploying, began, r.every, r.settle)
 		if f.changes.ongoing && !force {
 			return false, nil
 		}
-		if sign == f.schema.Sign {
+		if now.Sign == f.schema.Sign {
 			f.notBefore = began.Add(min(activeShare*f.signCost, longestPause))
 			return false, nil
 		}
 	}
 	schema, err := r.Schema(ctx, node, f.schema)
 	if errors.Is(err, catalog.ErrBusy) && f.schema != nil {
-		f.changes = f.changes.next("busy", time.Now(), r.every, r.settle) // the hash is about to change
+		f.changes = f.changes.next("busy", false, time.Now(), r.every, r.settle) // the hash is about to change
 	}
 	if err != nil {
 		return false, err

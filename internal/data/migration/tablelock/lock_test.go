@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"healer/internal/data/migration/journal/journaltest"
+	"healer/internal/data/migration/tablelock"
 	"healer/internal/lab/localpg/pgtest"
 )
 
@@ -232,6 +233,29 @@ func TestNoLockOutlivesItsAgentOrItsOrigin(t *testing.T) {
 	if said := m.warnings.String(); !strings.Contains(said, "No Healer agent answers") {
 		t.Errorf("without an agent the client is told %q", said)
 	}
+}
+
+func TestEarlyCheckOfTheLockDoesNotCoverLaterStatements(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	m := l.client("n1").must("BEGIN", toCents, "SET CONSTRAINTS ALL IMMEDIATE", "SET CONSTRAINTS ALL DEFERRED", toCents)
+	l.stop()
+	l.becomes(leftOver, "0", "n2")
+	m.fails("40001", "COMMIT")
+}
+
+func TestEveryNodeShowsADeployment(t *testing.T) {
+	pgtest.Exhaustive(t)
+	t.Parallel()
+	l := newLab(t)
+	// It is asked as the superuser here, so the agent's role is named.
+	deploying := "SELECT " + strings.Replace(tablelock.Deploying, "session_user", "'healer'", 1)
+	l.login("n2", "reader").must("SET application_name = 'healer: kept for migrations'")
+	l.becomes(deploying, "f")
+	l.client("n1").must(toCents)
+	l.becomes(deploying, "t")
+	l.becomes(deploying, "f")
 }
 
 // A parallel apply worker gets the first statements of a large transaction before its last requests.

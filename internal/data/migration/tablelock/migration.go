@@ -30,6 +30,8 @@ var errEnded = errors.New("the migration has ended")
 type migration struct {
 	Service
 	xid string
+	// nudged receives when some transaction of the origin has made a request.
+	nudged <-chan struct{}
 	// earlier counts the writes to the origin's tables of some seconds ago; nil if they are unknown.
 	earlier *writes
 
@@ -37,8 +39,8 @@ type migration struct {
 	// nodes has the origin, and the other nodes to which there is a session.
 	nodes map[string]*node
 	calls sync.WaitGroup
-	// spent has the sessions that have done their work. None is used twice, because gates are known by process ID.
-	spent chan session
+	// called has the sessions of its gates and gatekeepers. None is used twice, because gates are known by process ID.
+	called sync.Map
 	// room is the number of gates that each node can still take.
 	room int
 	// steers is set once the nodes have to be read. Most migrations only take their turn, and are spared that.
@@ -79,7 +81,6 @@ func (m *migration) run(ctx context.Context, origin string) error {
 	m.origin = &node{session: s, name: origin}
 	m.nodes[origin] = m.origin
 	m.room = mostGates
-	m.spent = make(chan session, (mostSteering+mostCalling)*len(m.servers))
 	for err == nil {
 		err = m.serve(ctx)
 	}
@@ -124,10 +125,6 @@ func (m *migration) leave(cancel func()) {
 	m.calls.Wait()
 	timer.Stop()
 	cancel()
-	close(m.spent)
-	for s := range m.spent {
-		s.home.Put(s.conn)
-	}
 }
 
 // release is drop for a node whose work is done, and whose session can serve the next migration.
@@ -137,27 +134,12 @@ func (m *migration) release(ctx context.Context, n *node) {
 		return
 	}
 	delete(m.nodes, n.name)
-	m.calls.Go(func() { m.spend(n.session, n.reset(ctx)) })
-}
-
-// spend disposes of a session whose last statement has returned err.
-func (m *migration) spend(s session, err error) {
-	if err != nil {
-		s.close()
-		return
-	}
-	select {
-	case m.spent <- s:
-	default:
-		s.close()
-	}
+	m.calls.Go(func() { n.spend(n.reset(ctx)) })
 }
 
 // serve answers the transaction's next request, if there is one.
 func (m *migration) serve(ctx context.Context) error {
-	if err := m.rest(ctx); err != nil {
-		return err
-	}
+	m.awaitRequest(ctx)
 	if err := m.look(ctx, lookEvery); err != nil {
 		return err
 	}
@@ -184,6 +166,19 @@ func (m *migration) say(answer string) {
 	if answer != m.answer {
 		m.answer = answer
 		m.answered = time.Now()
+	}
+}
+
+// awaitRequest pauses before a look while no request is open. It can take its time, because a request comes with a nudge,
+// except from the triggers of an earlier release, or if another node's agent serves it.
+func (m *migration) awaitRequest(ctx context.Context) {
+	if m.answer != m.told || m.answer == "" {
+		return
+	}
+	select {
+	case <-ctx.Done():
+	case <-m.nudged:
+	case <-time.After(min(max(time.Since(m.answered)/2, lookEvery/4), lookEvery)):
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"healer/internal/sql/idle"
 	"healer/postgres"
 	"healer/postgres/mark"
 	"healer/topology"
@@ -58,20 +59,33 @@ type call struct {
 // outlastSQL keeps a statement running if the agent dies. The gatekeeper decides for how long.
 const outlastSQL = ` FROM set_config('client_connection_check_interval', '0', true)`
 
-func (m *migration) start(ctx context.Context, on server, sql string, args ...any) *call {
+func (m *migration) start(ctx context.Context, on server, from *idle.Sessions, sql string, args ...any) *call {
 	c := &call{}
 	m.calls.Go(func() {
 		defer c.ended.Store(true)
-		s, err := on.take(ctx, on.calling)
+		s, err := m.unused(ctx, on, from)
 		if err != nil {
 			c.err = err
 			return
 		}
 		c.pid.Store(s.conn.PID())
 		c.err = s.query(ctx, &c.found, sql+outlastSQL, args...)
-		m.spend(s, c.err)
+		s.spend(c.err)
 	})
 	return c
+}
+
+// unused takes a session that has not been in a call of this migration.
+func (m *migration) unused(ctx context.Context, on server, from *idle.Sessions) (session, error) {
+	s, err := on.take(ctx, from)
+	if err != nil {
+		return s, err
+	}
+	if _, used := m.called.LoadOrStore(s.conn, true); !used {
+		return s, nil
+	}
+	defer s.spend(nil)
+	return m.unused(ctx, on, from)
 }
 
 // gate closes one table on one node.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"healer/internal/concurrent/beat"
 	"healer/postgres"
 	"healer/topology"
 )
@@ -71,8 +72,7 @@ func (s Service) Run(ctx context.Context) {
 	}
 	all.Wait()
 	for _, server := range s.servers {
-		server.steering.Close()
-		server.calling.Close()
+		server.close()
 	}
 }
 
@@ -80,7 +80,7 @@ func (s Service) Run(ctx context.Context) {
 type listener struct {
 	Service
 	origin string
-	// serving has the IDs of the transactions that are being served.
+	// serving has the IDs of the transactions that are being served, each with the channel that says it may have a request.
 	serving    sync.Map
 	migrations sync.WaitGroup
 	// earlier and latest are the last two counts of the writes to each table.
@@ -153,6 +153,15 @@ func (l *listener) serveAll(ctx context.Context, s session, name string) (xids [
 	return xids, err
 }
 
+// nudge has the migrations that are being served look for a new request now.
+func (l *listener) nudge() {
+	for _, nudged := range l.serving.Range {
+		if c, ok := nudged.(chan struct{}); ok {
+			beat.Signal(c)
+		}
+	}
+}
+
 // napSQL is there to be cancelled. It is short, because CREATE INDEX CONCURRENTLY waits for its snapshot.
 const napSQL = "SELECT pg_sleep(0.05)"
 
@@ -168,7 +177,9 @@ func (l *listener) expect(ctx context.Context, s session, known []string) error 
 		if err == nil {
 			err = s.ask(ctx, nil, napSQL)
 		}
-		if err != nil && !postgres.Is(err, cancelled) {
+		if postgres.Is(err, cancelled) {
+			l.nudge()
+		} else if err != nil {
 			return err
 		}
 	}
@@ -191,14 +202,15 @@ func (l *listener) countWrites(ctx context.Context, s session) error {
 }
 
 func (l *listener) serve(ctx context.Context, xid string) {
-	if _, begun := l.serving.LoadOrStore(xid, true); begun {
+	nudged := make(chan struct{}, 1)
+	if _, begun := l.serving.LoadOrStore(xid, nudged); begun {
 		return
 	}
 	defer l.serving.Delete(xid)
 	if l.origin != l.Self && postgres.Pause(ctx, headStart) != nil {
 		return
 	}
-	m := &migration{Service: l.Service, xid: xid, earlier: l.earlier.Load(), nodes: map[string]*node{}}
+	m := &migration{Service: l.Service, xid: xid, nudged: nudged, earlier: l.earlier.Load(), nodes: map[string]*node{}}
 	if err := m.run(ctx, l.origin); err != nil && ctx.Err() == nil {
 		l.Log.Warn("cannot hold a migration's lock on the other nodes", "node", l.origin, "xid", xid, "error", err)
 	}

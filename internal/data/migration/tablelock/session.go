@@ -23,25 +23,40 @@ const undefinedFunction = "42883"
 const (
 	keptFor      = 5 * time.Second
 	mostSteering = 3
-	mostCalling  = 10
+	mostKeeping  = 2
+	mostGating   = 10
 )
 
-// resetSQL removes all that other sessions know a session by.
-const resetSQL = `SELECT pg_advisory_unlock_all(); SET idle_session_timeout = 0; RESET application_name`
+// kept is the application_name of a session that has served a migration, and is kept for the next.
+const kept = "healer: kept for migrations"
+
+// resetSQL removes all that other sessions know a migration's session by.
+const resetSQL = `SELECT pg_advisory_unlock_all(); SET idle_session_timeout = 0; SET application_name = '` + kept + `'`
+
+// Deploying is an SQL condition for Healer's role: an agent has served a migration of any node in the last few seconds.
+const Deploying = `EXISTS (SELECT FROM pg_stat_activity WHERE usename = session_user AND datname = current_database()
+	AND (application_name = '` + kept + `' OR starts_with(application_name, 'healer: lock ')))`
 
 // server is a node's server, with the sessions that earlier migrations have left.
 type server struct {
 	*postgres.Server
-	// Those of gates and gatekeepers are kept apart, because a session has to compile and plan whatever it runs.
-	steering, calling *idle.Sessions
+	// Those of each job are kept apart, because a session has to compile and plan whatever it runs.
+	steering, keeping, gating *idle.Sessions
 }
 
 func newServer(s *postgres.Server) server {
 	return server{
 		Server:   s,
 		steering: &idle.Sessions{For: keptFor, Most: mostSteering, Hangup: postgres.Hangup},
-		calling:  &idle.Sessions{For: keptFor, Most: mostCalling, Hangup: postgres.Hangup},
+		keeping:  &idle.Sessions{For: keptFor, Most: mostKeeping, Hangup: postgres.Hangup},
+		gating:   &idle.Sessions{For: keptFor, Most: mostGating, Hangup: postgres.Hangup},
 	}
+}
+
+func (s server) close() {
+	s.steering.Close()
+	s.keeping.Close()
+	s.gating.Close()
 }
 
 // session is a connection outside the pool, whose connections may all be waiting at a gate.
@@ -73,6 +88,15 @@ func (s session) reset(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
 	return s.conn.Exec(ctx, resetSQL).Close()
+}
+
+// spend disposes of a session whose last statement has returned err.
+func (s session) spend(err error) {
+	if err != nil {
+		s.close()
+		return
+	}
+	s.home.Put(s.conn)
 }
 
 func (s session) close() { postgres.Hangup(s.conn) }

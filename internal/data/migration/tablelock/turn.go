@@ -131,7 +131,7 @@ func (t turn) close(ctx context.Context, tables []table) (obstacle string) {
 	for _, n := range t.peers {
 		if n.keeper == nil || n.keeper.ended.Load() {
 			t.logFailure(n.keeper)
-			n.keeper = t.start(ctx, n.server, "SELECT healer_ddl.keep_gates($1, $2, $3)",
+			n.keeper = t.start(ctx, n.server, n.server.keeping, "SELECT healer_ddl.keep_gates($1, $2, $3)",
 				t.asked.Name, t.link(t.origin.name, n.name), n.conn.PID())
 		}
 		for _, table := range tables {
@@ -142,7 +142,7 @@ func (t turn) close(ctx context.Context, tables []table) (obstacle string) {
 			}
 			if g := n.gates[at]; g.call == nil || g.opened() {
 				t.logFailure(g.call)
-				g.call = t.start(ctx, n.server, "SELECT to_jsonb(healer_ddl.close_gate($1, $2, $3))",
+				g.call = t.start(ctx, n.server, n.server.gating, "SELECT to_jsonb(healer_ddl.close_gate($1, $2, $3))",
 					t.asked.Name, table.Name, table.Readable)
 			}
 		}
