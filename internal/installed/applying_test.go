@@ -1,6 +1,7 @@
 package installed_test
 
 import (
+	"fmt"
 	"testing"
 
 	"healer/internal/lab/localpg/pgtest"
@@ -92,4 +93,22 @@ func TestWorkerLetsGoOfItsRowsWhileAnEnumIsLocked(t *testing.T) {
 	l.becomes("n2", "SELECT sum(apply_error_count) > 0 FROM pg_stat_subscription_stats", "true")
 	l.Must(holder.Exec(t.Context(), "ROLLBACK").Close())
 	l.becomes("n2", "enum_range(NULL::mood)", "{good,bad}")
+}
+
+// An apply worker lives for months, and each DDL statement makes it go through all plans that it has.
+func TestStatementsLeaveNoPlansBehind(t *testing.T) {
+	t.Parallel()
+	l := superusers(t)
+	conn := l.session("n1", "postgres")
+	plansAfter := func(statements int) (plans int) {
+		t.Helper()
+		_, err := conn.Exec(t.Context(), fmt.Sprintf(`BEGIN; SELECT healer_ddl.begin_own();
+			SELECT healer_ddl.run('postgres', 'SELECT 1') FROM generate_series(1, %d); COMMIT`, statements))
+		l.Must(err)
+		l.Must(conn.QueryRow(t.Context(), "SELECT count(*) FROM pg_backend_memory_contexts WHERE name = 'SPI Plan'").Scan(&plans))
+		return plans
+	}
+	if first, later := plansAfter(10), plansAfter(50); later > first {
+		t.Errorf("the session has %d plans after 10 statements, and %d after 50 more", first, later)
+	}
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // Version is that of the objects which Script installs. Raise it with each change to their code.
-const Version = 11
+const Version = 12
 
 //go:embed install base record apply lock order roles login setup
 var files embed.FS

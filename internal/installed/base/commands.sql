@@ -11,18 +11,19 @@ CREATE OR REPLACE FUNCTION healer_ddl.descend(by integer) RETURNS void LANGUAGE 
 $$;
 
 -- Keeps the application's event triggers from firing, and reports whether it has changed a setting for that.
--- PostgreSQL 16 has none that covers those with ENABLE ALWAYS.
+-- PostgreSQL 16 has none that covers those with ENABLE ALWAYS. Later versions are spared Healer's own triggers too.
 CREATE OR REPLACE FUNCTION healer_ddl.mute_event_triggers() RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
 	was text := coalesce(current_setting('event_triggers', true), current_setting('session_replication_role'));
 BEGIN
-	PERFORM FROM pg_event_trigger WHERE NOT starts_with(evtname, '_healer_ddl_');
-	IF NOT FOUND OR was IN ('off', 'replica') THEN
+	IF was IN ('off', 'replica') THEN
 		RETURN false;
 	ELSIF was = 'on' THEN
 		SET LOCAL event_triggers = off;
-	ELSE
+	ELSIF EXISTS (SELECT FROM pg_event_trigger WHERE NOT starts_with(evtname, '_healer_ddl_')) THEN
 		SET LOCAL session_replication_role = replica;
+	ELSE
+		RETURN false;
 	END IF;
 	PERFORM healer_ddl.note('muted', was);
 	RETURN true;

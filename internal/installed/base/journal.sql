@@ -61,7 +61,9 @@ BEGIN
 			WHERE attrelid = j.oid AND attnum > 0 ORDER BY attnum)
 		AND '{applyAt5,refuse_forgeryAt7}' = ARRAY(
 			SELECT concat(tgname, tgenabled, tgqual, tgfoid = to_regproc(format('healer_ddl.%I', tgname)), tgtype)
-			FROM pg_trigger t WHERE tgrelid = j.oid AND NOT healer_ddl.is_repack_trigger(t) ORDER BY tgname)
+			FROM pg_trigger t
+			WHERE tgrelid = j.oid AND (tgname IN ('apply', 'refuse_forgery') OR NOT healer_ddl.is_repack_trigger(t))
+			ORDER BY tgname)
 		-- REINDEX CONCURRENTLY makes a second one
 		AND (SELECT bool_or(indisprimary) AND bool_and(indimmediate AND indkey::text = '1' AND indpred IS NULL)
 			FROM pg_index WHERE indrelid = j.oid)

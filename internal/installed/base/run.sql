@@ -25,21 +25,28 @@ BEGIN
 	-- see hide_ordinary_objects()
 	LOCK healer_ddl.skipped IN ROW SHARE MODE;
 	EXECUTE format($made$
-		CREATE FUNCTION %1$s(statement text, settings jsonb, query boolean) RETURNS SETOF text
+		CREATE FUNCTION %1$s(text, jsonb) RETURNS SETOF text
 		LANGUAGE plpgsql SECURITY DEFINER
 		SET search_path = pg_catalog, pg_temp AS 'BEGIN
-			PERFORM set_config(key, value, true) FROM jsonb_each_text(settings);
-			IF query THEN RETURN QUERY EXECUTE statement; ELSE EXECUTE statement; END IF;
+			PERFORM set_config(key, value, true) FROM jsonb_each_text($2);
+			%3$s EXECUTE $1;
 		END';
-		ALTER FUNCTION %1$s OWNER TO %2$I$made$, once, role);
-	made := once || '(text, jsonb, boolean)';
+		ALTER FUNCTION %1$s OWNER TO %2$I$made$, once, role, CASE WHEN query THEN 'RETURN QUERY' END);
+	made := once || '(text, jsonb)';
 	-- A client's code gets no setting that the client could not make.
 	unmuted := healer_ddl.unmute_event_triggers() WHERE NOT healer_ddl.receiving();
-	RETURN QUERY EXECUTE format('SELECT * FROM %s($1, $2, $3)', once) USING statement, settings, query;
+	RETURN QUERY EXECUTE format('SELECT * FROM %s($1, $2)', once) USING statement, settings;
 	SET LOCAL search_path = pg_catalog, pg_temp;
 	SET LOCAL standard_conforming_strings = on;
 	PERFORM healer_ddl.protect_journal();
 	PERFORM healer_ddl.mute_event_triggers() WHERE unmuted;
+	IF to_regproc(once) = made THEN
+		-- PL/pgSQL keeps the plans of a dropped function, and each later DDL would go through them all. It frees them
+		-- when it meets a new body. In another schema, the call could reach a client's function of the same name.
+		EXECUTE format($sql$
+			CREATE OR REPLACE FUNCTION %1$s(text, jsonb) RETURNS SETOF text LANGUAGE plpgsql AS 'BEGIN END';
+			SELECT %1$s('', NULL)$sql$, once);
+	END IF;
 	IF EXISTS (SELECT FROM pg_proc WHERE oid = made) THEN
 		-- the statement may have renamed it, and DROP OWNED takes it along
 		EXECUTE format('DROP FUNCTION %s', made);

@@ -89,7 +89,8 @@ BEGIN
 			OR c = 36 AND (i = copied OR NOT healer_ddl.in_word(get_byte(source, greatest(i - 1, 0))))
 		THEN
 			plain := convert_from(substr(source, copied + 1, i - copied), encoding);
-			copied := healer_ddl.token_end(source, i, c = 39 AND (NOT conforming OR right(plain, 2) ~* '(^|\W)e$'));
+			copied := healer_ddl.token_end(source, i,
+				c = 39 AND (NOT conforming OR right(plain, 1) IN ('e', 'E') AND right(plain, 2) ~* '(^|\W)e$'));
 			token := CASE
 				WHEN c IN (45, 47) THEN ' '
 				ELSE convert_from(substr(source, i + 1, copied - i), encoding)
@@ -103,8 +104,8 @@ BEGIN
 			depth := depth + CASE c WHEN 40 THEN 1 WHEN 41 THEN -1 ELSE 0 END;
 			IF c = 59 AND depth = 0 THEN
 				plain := array_to_string(code, '') || convert_from(substr(source, copied + 1, i - copied), encoding);
-				EXIT WHEN NOT healer_ddl.mentions(plain, 'atomic') OR plain
-					!~* '^\s*create\s+(or\s+replace\s+)?(function|procedure)\M.*\mbegin\s+atomic\M(?!(.*;)?\s*end\s*$)';
+				EXIT WHEN NOT healer_ddl.says(plain, 'atomic',
+					'^\s*create\s+(or\s+replace\s+)?(function|procedure)\M.*\mbegin\s+atomic\M(?!(.*;)?\s*end\s*$)');
 			END IF;
 			i := i + 1;
 		END IF;
@@ -118,10 +119,16 @@ BEGIN
 		i + 1);
 END $$;
 
--- Whether a text has a word in any letter case. It spares most statements a pattern for a rare one: a session keeps
--- only 32 compiled patterns, so it has to compile each anew for every statement.
+-- Whether a text has a word in any letter case.
 CREATE OR REPLACE FUNCTION healer_ddl.mentions(code text, word text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
 	SELECT strpos(lower(code COLLATE "C"), word) > 0
+$$;
+
+-- Whether a text matches a pattern that needs a word, in any letter case. A session keeps only 32 compiled patterns. If
+-- an ordinary statement met more, each would be compiled anew every time. So tags are compared with LIKE.
+CREATE OR REPLACE FUNCTION healer_ddl.says(code text, word text, pattern text) RETURNS boolean
+LANGUAGE sql IMMUTABLE AS $$
+	SELECT healer_ddl.mentions(code, word) AND code ~* pattern
 $$;
 
 -- The name, perhaps with its schema, that follows the first match of a pattern in a statement's code.

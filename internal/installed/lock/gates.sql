@@ -100,13 +100,13 @@ BEGIN
 EXCEPTION WHEN lock_not_available OR deadlock_detected OR query_canceled OR undefined_table THEN
 END $$;
 
--- Lets an applier through for as long as it comes back with another transaction, but for no more than a moment.
+-- Lets an applier through for as long as it comes back to one of some gates, but for no more than a moment.
 -- A client that has copied its pass would get through with it.
-CREATE OR REPLACE FUNCTION healer_ddl.let_through(applier integer, link integer, pass integer, gate integer)
+CREATE OR REPLACE FUNCTION healer_ddl.let_through(applier integer, link integer, pass integer, gates integer[])
 RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
 	FOR turn IN 1..20 LOOP
-		EXIT WHEN gate <> ALL (pg_blocking_pids(applier));
+		EXIT WHEN NOT gates && pg_blocking_pids(applier);
 		PERFORM pg_terminate_backend(pid) FROM pg_locks l
 		WHERE (classid, objid, objsubid) = (link::oid, pass::oid, 2) AND pid <> applier AND NOT EXISTS (
 			SELECT FROM pg_stat_get_activity(l.pid)
@@ -161,7 +161,10 @@ BEGIN
 			WHERE NOT granted AND pid <> w.pid AND pg_blocking_pids(pid) && gates;
 			PERFORM pg_cancel_backend(unnest(gates));
 		END IF;
-		PERFORM healer_ddl.let_through(w.pid, w.link, w.pass, w.gate) WHERE w.can_pass;
+		-- the migration takes all sealed gates, one after the other
+		PERFORM healer_ddl.let_through(w.pid, w.link, w.pass,
+			w.gate || ARRAY(SELECT g FROM unnest(gates) g WHERE ARRAY[g, w.gate] <@ sealed))
+		WHERE w.can_pass;
 		busy := true;
 	END LOOP;
 	RETURN busy;

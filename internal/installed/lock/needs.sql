@@ -10,11 +10,11 @@ DECLARE
 	actions text := substring(words FROM '^alter table (?:if exists )?(?:only )?[^ .*]+(?: ?\. ?[^ .*]+)*[ *]+(.*)');
 	outside text;
 BEGIN
-	IF words ~ '^create (unique index|(or replace |constraint )*trigger)\M' THEN
+	IF words LIKE 'create %' AND words ~ '^create (unique index|(or replace |constraint )*trigger)\M' THEN
 		SELECT 'share', false INTO mode, harmless;
-	ELSIF words ~ '\mconcurrently\M' THEN
+	ELSIF healer_ddl.says(words, 'concurrently', '\mconcurrently\M') THEN
 		harmless := true;
-	ELSIF words ~ '^create (unlogged )?(table|index)\M' THEN
+	ELSIF words LIKE 'create %' AND words ~ '^create (unlogged )?(table|index)\M' THEN
 		SELECT 'share', true INTO mode, harmless;
 	ELSIF actions IS NULL THEN
 		harmless := words ~ '^(comment|grant|revoke|refresh|reindex|select|with|\w+ (publication|subscription)'
@@ -26,7 +26,8 @@ BEGIN
 			outside := actions;
 			actions := regexp_replace(actions, '\([^()]*\)', ' ', 'g');
 		END LOOP;
-		SELECT min(CASE WHEN action ~ '^add (constraint \S+ )?foreign key\M' THEN 'share' ELSE 'exclusive' END),
+		SELECT min(CASE WHEN healer_ddl.says(action, 'foreign', '^add (constraint \S+ )?foreign key\M') THEN 'share'
+				ELSE 'exclusive' END),
 			bool_and(action ~ '^(owner to|replica identity full|(en|dis)able trigger all|add)\M'
 				AND action !~ '\m(not null|check|unique|key|references|exclude|generated)\M'
 					'|^add (column )?(if not exists )?(?!column )\S+ (small|big)?serial\d?\M'

@@ -72,7 +72,7 @@ BEGIN
 	IF answer.words[2] = 'lost' OR healer_ddl.noted('agent') <> coalesce(answer.agent, '') THEN
 		RAISE serialization_failure USING MESSAGE = 'healer: the migration has lost its lock on the other nodes',
 			DETAIL = healer_ddl.explain_answer(answer.words), HINT = 'Run the migration again.';
-	ELSIF EXISTS (
+	ELSIF overtaken IS NOT NULL AND EXISTS (
 		SELECT FROM pg_locks
 		WHERE pid = pg_backend_pid() AND mode IN ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock')
 			AND relation = ANY (overtaken))
@@ -125,7 +125,7 @@ DECLARE
 	turn boolean := ids = ARRAY['healer_ddl.turn'::regclass::oid];
 	began timestamptz := clock_timestamp();
 	looked timestamptz := began;
-	woken timestamptz := '-infinity';
+	woken timestamptz;
 	answer record;
 	words text[];
 	-- The last answer that has named a transaction. Each new turn of the agent begins with others for a moment.
@@ -141,6 +141,8 @@ BEGIN
 	END IF;
 	deadline := deadline + (clock_timestamp() - began);
 	request := healer_ddl.post_request(needs, optional);
+	PERFORM pg_stat_clear_snapshot();
+	woken := CASE WHEN healer_ddl.nudge_agent() THEN clock_timestamp() ELSE '-infinity' END;
 	LOOP
 		answer := healer_ddl.agent_answer();
 		words := CASE WHEN answer.words[1] = request::text THEN answer.words END;
@@ -148,8 +150,7 @@ BEGIN
 			PERFORM healer_ddl.note('agent', coalesce(healer_ddl.noted('agent'), answer.agent)) WHERE NOT turn;
 			RETURN words;
 		ELSIF answer.agent IS NULL AND clock_timestamp() > woken + '1 s' THEN
-			words := CASE WHEN woken = '-infinity' AND healer_ddl.nudge_agent() THEN NULL
-				WHEN NOT healer_ddl.wake_agents() THEN '{0,none}'::text[] END;
+			words := CASE WHEN NOT healer_ddl.wake_agents() THEN '{0,none}'::text[] END;
 			woken := clock_timestamp();
 		ELSIF words IS NOT NULL AND NOT (turn AND words[2] = 'slow') AND looked > began + '50 ms'
 			AND healer_ddl.in_the_way(turn)
@@ -250,8 +251,11 @@ BEGIN
 		END IF;
 		PERFORM healer_ddl.report_lock(names, words) WHERE words[2] IS DISTINCT FROM 'held';
 	END IF;
-	-- Deferred triggers may be set to fire at once, so each statement asks for its own check.
-	INSERT INTO healer_ddl.pending SELECT 'lock', 0 WHERE NOT optional AND healer_ddl.noted('agent') IS NOT NULL;
+	-- Deferred triggers may be set to fire at once, so the check removes this note.
+	IF NOT optional AND healer_ddl.noted('agent') IS NOT NULL AND healer_ddl.noted('checks') IS NULL THEN
+		PERFORM healer_ddl.note('checks', 'on');
+		INSERT INTO healer_ddl.pending VALUES ('lock', 0);
+	END IF;
 END $$;
 
 -- Tells the client why it lacks a lock. That is an error unless it is of no use to try again.

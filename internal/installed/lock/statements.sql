@@ -78,13 +78,19 @@ END $$;
 
 -- Cancels the clients that wait for this transaction, and have a table that it is about to take. On one server they
 -- would find that deadlock. But they look only once, and may have done so while it waited for the other nodes.
-CREATE OR REPLACE FUNCTION healer_ddl.end_deadlocks(needs jsonb) RETURNS void LANGUAGE sql STRICT AS $$
-	SELECT healer_ddl.turn_away(pid, healer_ddl.migration_name(pg_current_xact_id()::xid)) FROM pg_locks
-	WHERE waitstart < clock_timestamp() - current_setting('deadlock_timeout')::interval / 2
-		AND pg_backend_pid() = ANY (pg_blocking_pids(pid)) AND pid NOT IN (SELECT pid FROM healer_ddl.appliers())
-		AND pid IN (SELECT pid FROM pg_locks WHERE granted
-			AND CASE needs ->> relation::text WHEN 'exclusive' THEN true WHEN 'share' THEN mode ~ 'Exclusive' END)
-$$;
+CREATE OR REPLACE FUNCTION healer_ddl.end_deadlocks(needs jsonb) RETURNS void LANGUAGE plpgsql STRICT AS $$
+DECLARE
+	waiting integer[] := ARRAY(SELECT pid FROM pg_locks
+		WHERE CASE WHEN waitstart < clock_timestamp() - current_setting('deadlock_timeout')::interval / 2
+			THEN pg_backend_pid() = ANY (pg_blocking_pids(pid)) END);
+BEGIN
+	IF waiting <> '{}' THEN
+		PERFORM healer_ddl.turn_away(id, healer_ddl.migration_name(pg_current_xact_id()::xid)) FROM unnest(waiting) id
+		WHERE id NOT IN (SELECT pid FROM healer_ddl.appliers())
+			AND id IN (SELECT pid FROM pg_locks WHERE granted
+				AND CASE needs ->> relation::text WHEN 'exclusive' THEN true WHEN 'share' THEN mode ~ 'Exclusive' END);
+	END IF;
+END $$;
 
 -- Takes the locks for the running statement, which a function runs if nested is set. It also does for the rest of the
 -- query string, and for what an earlier attempt with the same first statement has failed to lock. If the transaction
@@ -105,7 +111,7 @@ DECLARE
 BEGIN
 	SELECT NOT bool_or(healer_ddl.has_other_writers(rel)) INTO private
 	FROM healer_ddl.named_tables(s, author) WHERE NOT parent;
-	private := private OR s.code ~* '^create (or replace |global |local )*temp';
+	private := private OR healer_ddl.says(s.code, 'temp', '^create (or replace |global |local )*temp');
 	PERFORM healer_ddl.note('private', CASE WHEN private THEN 'on' END);
 	IF able AND first AND s.sql IS NOT NULL AND private IS NOT TRUE THEN
 		PERFORM healer_ddl.note('attempt',
@@ -124,7 +130,8 @@ BEGIN
 	FROM unnest(statements) one, healer_ddl.needs_of(one, author) n WHERE healer_ddl.has_other_writers(rel);
 	-- an UPDATE that follows would need its lock when this statement keeps the rows out
 	IF needed OR again IS NOT NULL OR foreseen IS NOT NULL AND healer_ddl.locks_writes(author ->> 'role') THEN
-		PERFORM healer_ddl.raise_flag('builds', 0) WHERE s.code ~* '^create unique index concurrently\M';
+		PERFORM healer_ddl.raise_flag('builds', 0)
+		WHERE healer_ddl.says(s.code, 'concurrently', '^create unique index concurrently\M');
 		PERFORM healer_ddl.protect(
 			coalesce(jsonb_object_agg(rel, mode), '{}') || coalesce(again, '{}') || coalesce(foreseen, '{}'),
 			author ->> 'role')

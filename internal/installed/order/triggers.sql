@@ -109,7 +109,8 @@ BEGIN
 			AND CASE proname WHEN 'order_statement' THEN tgtype & 32 > 0 ELSE tgtype & 2 = 0 END
 			AND tgenabled = CASE proname WHEN 'note_deletion' THEN 'R' ELSE 'O' END THEN '' ELSE ' altered' END
 		FROM pg_trigger, LATERAL (SELECT proname, pronamespace FROM pg_proc WHERE oid = tgfoid OFFSET 0) p
-		WHERE tgrelid = rel AND pronamespace = 'healer_ddl'::regnamespace AND proname ~ '^(order_|note_deletion)'
+		WHERE tgrelid = rel AND pronamespace = 'healer_ddl'::regnamespace
+			AND (starts_with(proname, 'order_') OR proname = 'note_deletion')
 		ORDER BY proname);
 	wanted := '{}';
 	IF ordered AND kind IN ('r', 'p') THEN
@@ -170,7 +171,7 @@ SET lock_timeout = '150ms' SET deadlock_timeout = '50ms' SET enable_seqscan = of
 DECLARE
 	t record;
 	waits boolean;
-	muted boolean := healer_ddl.begin_own();
+	muted boolean;
 BEGIN
 	FOR t IN SELECT id::regclass, kept, present <@ wanted AS adds FROM unnest(tables) id,
 		coalesce(ordered AND healer_ddl.is_replicated(id)) kept, healer_ddl.order_triggers(id, kept)
@@ -178,7 +179,7 @@ BEGIN
 	LOOP
 		-- the owner has taken the name
 		CONTINUE WHEN EXISTS (SELECT FROM pg_trigger
-			WHERE tgrelid = t.id AND tgname ~ '^_healer_(order_|note_deletion)' AND NOT tgisinternal);
+			WHERE tgrelid = t.id AND NOT tgisinternal AND tgname ~ '^_healer_(order_|note_deletion)');
 		waits := patient AND NOT EXISTS (SELECT FROM pg_locks JOIN pg_stat_activity USING (pid)
 			WHERE relation = t.id AND xact_start < now() - interval '1 s' AND backend_type <> 'autovacuum worker'
 				AND NOT (t.adds AND mode IN ('AccessShareLock', 'RowShareLock')));
@@ -189,9 +190,10 @@ BEGIN
 			CONTINUE;
 		END;
 		patient := false;
+		muted := healer_ddl.begin_own();
 		PERFORM healer_ddl.set_order_triggers(t.id, t.kept);
+		PERFORM healer_ddl.end_own(muted);
 	END LOOP;
-	PERFORM healer_ddl.end_own(muted);
 END $$;
 
 -- For the tables that a migration has just made or altered. Agents see to those that it leaves out.

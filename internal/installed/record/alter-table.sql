@@ -49,14 +49,14 @@ DECLARE
 	rewritten boolean := coalesce(before -> 'files' <> after -> 'files', false);
 	partition regclass := CASE WHEN healer_ddl.mentions(s.code, 'partition') THEN healer_ddl.resolve(
 		healer_ddl.name_after(s.code, '\m(?:attach|detach) partition ?'), healer_ddl.author()) END;
-	logged boolean := rewritten AND s.code ~* '\mset logged\M';
-	unlogged boolean := rewritten AND s.code ~* '\mset unlogged\M';
+	logged boolean := rewritten AND healer_ddl.says(s.code, 'logged', '\mset logged\M');
+	unlogged boolean := rewritten AND healer_ddl.says(s.code, 'unlogged', '\mset unlogged\M');
 	-- USING allows no subquery, so migrations make temporary functions for it.
 	-- The other nodes get them for this statement.
 	helpers regprocedure[] := ARRAY(
 		SELECT oid FROM pg_proc
-		WHERE s.code ~* '\mtype\M.*\musing\M.*\mpg_temp' AND pronamespace = pg_my_temp_schema() AND prokind = 'f'
-			AND pg_get_userbyid(proowner) = healer_ddl.client_role()
+		WHERE healer_ddl.says(s.code, 'pg_temp', '\mtype\M.*\musing\M.*\mpg_temp') AND prokind = 'f'
+			AND pronamespace = pg_my_temp_schema() AND pg_get_userbyid(proowner) = healer_ddl.client_role()
 		ORDER BY oid);
 	added text[];
 	touched text[];
@@ -97,7 +97,8 @@ BEGIN
 	PERFORM healer_ddl.record_statement(
 		'DROP FUNCTION ' || string_agg(regexp_replace(h::text, '^pg_temp_\d+', 'pg_temp'), ', '))
 	FROM unnest(helpers) h HAVING count(*) > 0;
-	PERFORM healer_ddl.record_bounds_check(partition) WHERE s.code ~* '\m(concurrently|finalize)$';
+	PERFORM healer_ddl.record_bounds_check(partition)
+	WHERE partition IS NOT NULL AND s.code ~* '\m(concurrently|finalize)$';
 	PERFORM healer_ddl.replicate(new);
 	-- pg_partman goes on to take it out of this node's publications, while the other nodes expect its rows
 	INSERT INTO healer_ddl.pending SELECT 'detached', new WHERE new IS NOT NULL AND s.code ~* '\mdetach partition\M';

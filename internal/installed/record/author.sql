@@ -115,11 +115,11 @@ DECLARE
 	role text := healer_ddl.client_role();
 	unordered text := format('healer: this %s is not replicated in order with the rows', tag);
 BEGIN
-	IF healer_ddl.opts_out(role) OR tag ~ ' (PUBLICATION|SUBSCRIPTION)$|^REINDEX' THEN
+	IF healer_ddl.opts_out(role) OR tag LIKE ANY ('{% PUBLICATION,% SUBSCRIPTION,REINDEX}') THEN
 		RETURN false;
 	END IF;
 	PERFORM healer_ddl.require_current_roles(role, s.code);
-	IF tag !~ '^DROP ' AND healer_ddl.is_guest(role) OR tag = 'DROP OWNED' AND healer_ddl.noted('guest')::boolean
+	IF tag NOT LIKE 'DROP %' AND healer_ddl.is_guest(role) OR tag = 'DROP OWNED' AND healer_ddl.noted('guest')::boolean
 	THEN
 		-- after a DROP, an owner may have nothing left
 		RAISE NOTICE 'healer: this % stays on this node, because % can neither create nor grant anything', tag, role;

@@ -4,7 +4,8 @@
 -- no dump and no comparison of schemas has it.
 
 -- Watches the columns that a statement has added, and no longer those that are NOT NULL by now.
-CREATE OR REPLACE FUNCTION healer_ddl.watch_backfills(rel regclass, added text[]) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION healer_ddl.watch_backfills(rel regclass, added text[]) RETURNS void LANGUAGE plpgsql
+SET enable_seqscan = off SET jit = off AS $$
 DECLARE
 	number smallint;
 BEGIN
@@ -27,8 +28,8 @@ BEGIN
 		PERFORM healer_ddl.watch_rows(rel);
 	END LOOP;
 	PERFORM healer_ddl.unwatch(rel, attnum)
-	FROM pg_attribute
-	WHERE attrelid = rel AND (attnotnull OR attisdropped) AND (rel, attnum) IN (SELECT * FROM healer_ddl.watched());
+	FROM pg_trigger JOIN pg_attribute ON (attrelid, attnum) = (rel, tgattr[0])
+	WHERE tgrelid = rel AND tgfoid = 'healer_ddl.note_backfill'::regproc AND (attnotnull OR attisdropped);
 	PERFORM healer_ddl.unwatch_rows(rel) WHERE FOUND AND rel NOT IN (SELECT relid FROM healer_ddl.watched());
 END $$;
 
@@ -46,7 +47,8 @@ $$;
 -- Only a superuser may switch off an internal trigger. This runs before PostgreSQL has checked who owns the table.
 CREATE OR REPLACE FUNCTION healer_ddl.make_way(sql text, rel regclass, role text) RETURNS void LANGUAGE sql AS $$
 	SELECT healer_ddl.unwatch(rel), healer_ddl.unwatch_rows(rel), healer_ddl.set_order_triggers(rel, false)
-	FROM pg_class WHERE sql ~* '\mtrigger\s+all\M' AND oid = rel AND pg_has_role(role, relowner, 'USAGE')
+	FROM pg_class
+	WHERE healer_ddl.says(sql, 'trigger', '\mtrigger\s+all\M') AND oid = rel AND pg_has_role(role, relowner, 'USAGE')
 $$;
 
 -- Notes the UPDATEs of the column in the string that is running, if the table's owner runs it. One with parameters

@@ -11,19 +11,15 @@ DECLARE
 	part regclass;
 BEGIN
 	FOR part IN
-		SELECT oid FROM pg_class
+		SELECT oid FROM pg_class c
 		WHERE oid = ANY (ARRAY(SELECT healer_ddl.tree(rel))) AND relkind = 'r'
-			AND oid NOT IN (SELECT healer_ddl.watched_rows())
+			AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgfoid = 'healer_ddl.fill_row'::regproc)
 	LOOP
 		EXECUTE format('CREATE TRIGGER "~healer_backfill" BEFORE UPDATE ON %s
 			FOR EACH ROW EXECUTE FUNCTION healer_ddl.fill_row()', part);
 		UPDATE pg_trigger SET tgisinternal = true, tgenabled = 'A' WHERE tgrelid = part AND tgname = '~healer_backfill';
 	END LOOP;
 END $$;
-
-CREATE OR REPLACE FUNCTION healer_ddl.watched_rows() RETURNS SETOF oid LANGUAGE sql STABLE AS $$
-	SELECT tgrelid FROM healer_ddl.triggers_of('healer_ddl.fill_row')
-$$;
 
 CREATE OR REPLACE FUNCTION healer_ddl.unwatch_rows(rel regclass) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -32,7 +28,8 @@ END $$;
 
 -- The parts whose row trigger is left over: no column of their table is watched.
 CREATE OR REPLACE FUNCTION healer_ddl.idle_rows() RETURNS SETOF oid LANGUAGE sql STABLE AS $$
-	SELECT healer_ddl.watched_rows() EXCEPT SELECT healer_ddl.tree(relid) FROM healer_ddl.watched()
+	SELECT tgrelid FROM healer_ddl.triggers_of('healer_ddl.fill_row')
+	EXCEPT SELECT healer_ddl.tree(relid) FROM healer_ddl.watched()
 $$;
 
 -- From now on the transaction's UPDATEs of a table say which columns they change.

@@ -1,18 +1,25 @@
 -- Which objects stay on their node. Agents follow the same rules when they compare the catalogs.
 
 -- Whether a pattern of schema.local names an object, or something that it belongs to.
-CREATE OR REPLACE FUNCTION healer_ddl.is_local(path text[]) RETURNS boolean LANGUAGE sql STABLE AS $$
-	SELECT EXISTS (
+CREATE OR REPLACE FUNCTION healer_ddl.is_local(path text[]) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+	IF healer_ddl.settings() -> 'local' = '[]' THEN
+		RETURN false;
+	END IF;
+	RETURN EXISTS (
 		SELECT FROM jsonb_array_elements_text(healer_ddl.settings() -> 'local') pattern,
 			generate_series(1, cardinality(path)) n
-		WHERE array_to_string(path[:n], '.') LIKE replace(regexp_replace(pattern, '([%_\\])', '\\\1', 'g'), '*', '%'))
-$$;
+		WHERE array_to_string(path[:n], '.') LIKE replace(regexp_replace(pattern, '([%_\\])', '\\\1', 'g'), '*', '%'));
+END $$;
 
 -- pg_repack names its objects after OIDs, which differ between the nodes.
-CREATE OR REPLACE FUNCTION healer_ddl.is_repacking(path text[]) RETURNS boolean LANGUAGE sql STABLE AS $$
-	SELECT (path[1] = 'repack' OR path[2] ~ '^index_\d+$') IS TRUE
-		AND EXISTS (SELECT FROM pg_extension WHERE extname = 'pg_repack')
-$$;
+CREATE OR REPLACE FUNCTION healer_ddl.is_repacking(path text[]) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+	IF path[1] = 'repack' OR path[2] LIKE 'index%' AND path[2] ~ '^index_\d+$' THEN
+		RETURN EXISTS (SELECT FROM pg_extension WHERE extname = 'pg_repack');
+	END IF;
+	RETURN false;
+END $$;
 
 -- Whether an object stays because of what it is, or is called. names is as in pg_identify_object_as_address().
 CREATE OR REPLACE FUNCTION healer_ddl.stays_itself(class oid, names text[]) RETURNS boolean
@@ -21,7 +28,7 @@ BEGIN
 	IF class IN ('pg_type'::regclass, 'pg_constraint'::regclass) AND cardinality(names) = 1 THEN
 		names := parse_ident(names[1], false);
 	END IF;
-	RETURN names[1] ~ '^(pg_temp|healer_ddl$)' IS TRUE
+	RETURN (starts_with(names[1], 'pg_temp') OR names[1] = 'healer_ddl') IS TRUE
 		OR class IN ('pg_largeobject'::regclass, 'pg_largeobject_metadata'::regclass)
 		OR healer_ddl.is_local(names) OR healer_ddl.is_repacking(names);
 END $$;

@@ -5,7 +5,7 @@
 -- the whole server fire none.
 CREATE OR REPLACE FUNCTION healer_ddl.fires(code text, tag text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
 	SELECT CASE WHEN tag = 'SELECT INTO' THEN code ~* '^(select|with|\().*(?<!\m(insert|merge) )\minto\M'
-		WHEN code ~* ('^' || split_part(tag, ' ', 1) || '\M') IS NOT TRUE THEN false
+		WHEN starts_with(upper(left(code, 8) COLLATE "C"), split_part(tag, ' ', 1)) IS NOT TRUE THEN false
 		WHEN tag IN ('COMMENT', 'SECURITY LABEL')
 			THEN code !~* '^(comment|security label( for \S+)?) on (role|database|tablespace|event trigger)\M'
 		WHEN tag IN ('GRANT', 'REVOKE')
@@ -146,7 +146,7 @@ DECLARE
 	dropped name;
 BEGIN
 	IF tag <> 'DROP TABLE' OR NOT healer_ddl.stands_alone(context) OR strpos(context, E'\nSQL function') > 0 THEN
-		RETURN tag ~ '^CREATE' AND healer_ddl.all_temporary(context);
+		RETURN tag LIKE 'CREATE %' AND healer_ddl.all_temporary(context);
 	END IF;
 	dropped := substring(
 		lower(healer_ddl.text_around(context) COLLATE "C") FROM 'drop table (?:if exists )?(\w+);?(?:"\n|$)');

@@ -14,7 +14,7 @@ LANGUAGE sql AS $$
 				CASE WHEN healer_ddl.all_write() THEN healer_ddl.migration_name(pg_current_xact_id()::xid) END),
 			'rights', healer_ddl.rights_of(((author || more) ->> 'role')::name, spelled),
 			'owners', CASE
-				WHEN sql ~* '^drop\s+owned\M' THEN (
+				WHEN healer_ddl.says(sql, 'owned', '^drop\s+owned\M') THEN (
 					SELECT coalesce(jsonb_object_agg(object, owner), '{}') FROM healer_ddl.owners())
 			END)))
 	FROM healer_ddl.author() author, healer_ddl.with_session_user(sql) spelled
@@ -55,7 +55,7 @@ BEGIN
 		model := healer_ddl.resolve(
 			healer_ddl.name_after(s.code, '^create [^(]*\((?:.*, ?)? ?like ?'), healer_ddl.author());
 	END IF;
-	IF s.code ~* '^create (unique )?index concurrently\M' THEN
+	IF healer_ddl.says(s.code, 'concurrently', '^create (unique )?index concurrently\M') THEN
 		-- An apply worker cannot build concurrently. Agents can, so such an index is left to them, unless later rows
 		-- may depend on it.
 		IF s.code !~* '^create unique' AND healer_ddl.holds_up_clients(rel) THEN
@@ -145,7 +145,7 @@ BEGIN
 			WHERE classid = 'pg_class'::regclass AND (command_tag = tag OR tag <> 'ALTER TABLE')))[1] AS rel,
 		array_agg(objid::regclass) FILTER (WHERE command_tag = 'CREATE TABLE') AS tables,
 		array_agg(objid) FILTER (WHERE command_tag = 'CREATE SEQUENCE') AS sequences,
-		tag ~ 'EXTENSION' OR bool_or(classid IS NULL OR NOT healer_ddl.stays(classid, objid, objsubid)) AS shared
+		tag LIKE '% EXTENSION' OR bool_or(classid IS NULL OR NOT healer_ddl.stays(classid, objid, objsubid)) AS shared
 	INTO c FROM pg_event_trigger_ddl_commands();
 	IF tag IN ('GRANT', 'REVOKE') AND s.sql IS NOT NULL THEN
 		s.sql := healer_ddl.shared_grant(s);
@@ -162,10 +162,10 @@ BEGIN
 		PERFORM healer_ddl.require_current(id)
 		FROM (SELECT healer_ddl.tree(c.rel) UNION SELECT relid FROM pg_partition_tree(c.rel)) t(id);
 	END IF;
-	IF state IS NULL AND tag ~ '^ALTER TABLE$|EXTENSION' AND s.code !~* '\mconcurrently$' THEN
+	IF state IS NULL AND tag LIKE ANY ('{ALTER TABLE,% EXTENSION}') AND s.code !~* '\mconcurrently$' THEN
 		RAISE serialization_failure USING HINT = 'Run the migration again.',
 			MESSAGE = format('healer: the event triggers were switched on or upgraded during this %s', tag);
-	ELSIF tag ~ 'EXTENSION' THEN
+	ELSIF tag LIKE '% EXTENSION' THEN
 		PERFORM healer_ddl.record_extension_tables(c.object);
 		RETURN;
 	ELSIF tag IN ('CREATE TABLE AS', 'SELECT INTO') THEN
@@ -175,8 +175,8 @@ BEGIN
 	ELSE
 		PERFORM healer_ddl.record_command(s, tag, c.rel, c.tables);
 	END IF;
-	PERFORM healer_ddl.check_column_types(c.object) WHERE tag ~ '^((CREATE|ALTER) TABLE|SELECT INTO)';
-	PERFORM healer_ddl.record_privileges(author) WHERE tag ~ '^(CREATE|SELECT) ' AND author @> '{"delegated": true}';
+	PERFORM healer_ddl.check_column_types(c.object) WHERE tag LIKE ANY ('{CREATE TABLE%,ALTER TABLE,SELECT INTO}');
+	PERFORM healer_ddl.record_privileges(author) WHERE author @> '{"delegated": true}' AND tag ~ '^(CREATE|SELECT) ';
 	PERFORM healer_ddl.pin_search_paths(author) WHERE tag ~ '^(CREATE|ALTER) (TABLE|DOMAIN|INDEX|FUNCTION)$';
 	PERFORM healer_ddl.order_migrated(c.tables::oid[] || c.rel);
 	INSERT INTO healer_ddl.pending SELECT 'sequence', unnest(c.sequences);

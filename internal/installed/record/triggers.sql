@@ -15,7 +15,8 @@ $$;
 -- so after a note.
 CREATE OR REPLACE FUNCTION healer_ddl.may_need_locks(tag text, context text) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-	RETURN tag ~ '^(CREATE|ALTER|DROP) (?!PUBLICATION|SUBSCRIPTION)' AND healer_ddl.all_write()
+	RETURN tag LIKE ANY ('{CREATE %,ALTER %,DROP %}') AND tag NOT LIKE ALL ('{% PUBLICATION,% SUBSCRIPTION}')
+		AND healer_ddl.all_write()
 		AND NOT healer_ddl.plainly_temporary(tag, context)
 		AND NOT (tag = 'DROP INDEX' AND healer_ddl.text_around(context) COLLATE "C" ~* '\mconcurrently\M');
 END $$;
@@ -29,7 +30,7 @@ BEGIN
 		RETURN NULL;
 	ELSIF tag IN ('ALTER TABLE', 'CREATE TABLE AS', 'SELECT INTO') OR healer_ddl.nests(tag) THEN
 		RETURN 'prepare';
-	ELSIF tag ~ '^CREATE (FUNCTION|PROCEDURE|AGGREGATE|VIEW)$' OR tag = 'DROP OWNED' THEN
+	ELSIF tag IN ('CREATE FUNCTION', 'CREATE PROCEDURE', 'CREATE AGGREGATE', 'CREATE VIEW', 'DROP OWNED') THEN
 		RETURN 'note';
 	END IF;
 	RETURN NULL;
@@ -48,7 +49,7 @@ BEGIN
 		PERFORM healer_ddl.require_current(rel);
 		state := healer_ddl.shape(rel);
 		PERFORM healer_ddl.make_way(s.code, rel, healer_ddl.client_role());
-		IF s.code ~* '\mset unlogged\M' AND healer_ddl.recorded(s, tag, false) THEN
+		IF healer_ddl.says(s.code, 'unlogged', '\mset unlogged\M') AND healer_ddl.recorded(s, tag, false) THEN
 			PERFORM healer_ddl.unpublish(rel, healer_ddl.client_role());
 		END IF;
 	ELSIF healer_ddl.nests(tag) THEN
@@ -111,7 +112,7 @@ DECLARE
 	names text;
 BEGIN
 	PERFORM FROM pg_event_trigger_dropped_objects() WHERE original AND NOT is_temporary LIMIT 1;
-	IF NOT FOUND OR TG_TAG !~ '^DROP ' THEN
+	IF NOT FOUND OR TG_TAG NOT LIKE 'DROP %' THEN
 		RETURN;
 	END IF;
 	SELECT string_agg(object_identity, ', ') INTO names FROM pg_event_trigger_dropped_objects()
@@ -136,7 +137,7 @@ BEGIN
 	GET DIAGNOSTICS context = PG_CONTEXT;
 	IF TG_TAG = 'DROP TABLE' AND healer_ddl.stands_alone(context) AND to_regclass('healer_ddl.journal') IS NOT NULL THEN
 		RETURN;
-	ELSIF TG_TAG ~ '^CREATE TABLE' AND (healer_ddl.stands_alone(context) OR healer_ddl.all_temporary(context)) THEN
+	ELSIF TG_TAG LIKE 'CREATE TABLE%' AND (healer_ddl.stands_alone(context) OR healer_ddl.all_temporary(context)) THEN
 		PERFORM FROM pg_event_trigger_ddl_commands() WHERE schema_name <> 'pg_temp';
 		IF NOT FOUND THEN
 			RETURN;
@@ -153,7 +154,7 @@ BEGIN
 		RETURN;
 	END IF;
 	s := healer_ddl.running_statement(TG_TAG, true);
-	IF TG_TAG !~ '^DROP ' THEN
+	IF TG_TAG NOT LIKE 'DROP %' THEN
 		muted := healer_ddl.begin_own();
 		PERFORM healer_ddl.record_end(s, TG_TAG, healer_ddl.noted(healer_ddl.start_note(context))::jsonb);
 		PERFORM healer_ddl.note(healer_ddl.start_note(context), NULL);
@@ -174,7 +175,7 @@ BEGIN
 	PERFORM healer_ddl.share_sequence(NEW.object) WHERE NEW.work = 'sequence';
 	PERFORM healer_ddl.replicate(oid) FROM pg_class
 	WHERE NEW.work = 'detached' AND oid = NEW.object AND NOT healer_ddl.stays(tableoid, oid, 0);
-	PERFORM healer_ddl.check_lock() WHERE NEW.work = 'lock';
+	PERFORM healer_ddl.check_lock(), healer_ddl.note('checks', NULL) WHERE NEW.work = 'lock';
 	PERFORM healer_ddl.announce() WHERE NEW.work = 'announce';
 	PERFORM healer_ddl.end_own(muted);
 	RETURN NULL;
