@@ -21,7 +21,7 @@ func TestVersionRisesWithTheCode(t *testing.T) {
 		9:  "3912fb512073",
 		10: "927091a814a1",
 		11: "3400b599b4b8",
-		12: "9e305d892c22",
+		12: "353bd0751de4",
 	}
 	digest := fmt.Sprintf("%.6x", sha256.Sum256([]byte(bare(template()))))
 	if digests[Version] != digest {

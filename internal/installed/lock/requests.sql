@@ -251,7 +251,6 @@ BEGIN
 		END IF;
 		PERFORM healer_ddl.report_lock(names, words) WHERE words[2] IS DISTINCT FROM 'held';
 	END IF;
-	-- Deferred triggers may be set to fire at once, so the check removes this note.
 	IF NOT optional AND healer_ddl.noted('agent') IS NOT NULL AND healer_ddl.noted('checks') IS NULL THEN
 		PERFORM healer_ddl.note('checks', 'on');
 		INSERT INTO healer_ddl.pending VALUES ('lock', 0);

@@ -165,6 +165,19 @@ BEGIN
 	END IF;
 END $$;
 
+-- Has at_commit() do its work once more, if SET CONSTRAINTS has made it fire early. In that case it fires at once for
+-- any other row too, and deletes that.
+CREATE OR REPLACE FUNCTION healer_ddl.defer_to_commit(work text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+	probe tid;
+BEGIN
+	INSERT INTO healer_ddl.pending VALUES ('nothing', 0) RETURNING ctid INTO probe;
+	IF NOT EXISTS (SELECT FROM healer_ddl.pending WHERE ctid = probe) THEN
+		SET CONSTRAINTS healer_ddl.at_commit DEFERRED;
+		INSERT INTO healer_ddl.pending VALUES (work, 0);
+	END IF;
+END $$;
+
 CREATE OR REPLACE FUNCTION healer_ddl.at_commit() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET standard_conforming_strings = on SET quote_all_identifiers = off
 SET enable_seqscan = off SET enable_tidscan = on SET jit = off AS $$
@@ -175,7 +188,7 @@ BEGIN
 	PERFORM healer_ddl.share_sequence(NEW.object) WHERE NEW.work = 'sequence';
 	PERFORM healer_ddl.replicate(oid) FROM pg_class
 	WHERE NEW.work = 'detached' AND oid = NEW.object AND NOT healer_ddl.stays(tableoid, oid, 0);
-	PERFORM healer_ddl.check_lock(), healer_ddl.note('checks', NULL) WHERE NEW.work = 'lock';
+	PERFORM healer_ddl.check_lock(), healer_ddl.defer_to_commit(NEW.work) WHERE NEW.work = 'lock';
 	PERFORM healer_ddl.announce() WHERE NEW.work = 'announce';
 	PERFORM healer_ddl.end_own(muted);
 	RETURN NULL;

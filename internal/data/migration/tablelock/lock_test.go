@@ -235,14 +235,29 @@ func TestNoLockOutlivesItsAgentOrItsOrigin(t *testing.T) {
 	}
 }
 
-func TestEarlyCheckOfTheLockDoesNotCoverLaterStatements(t *testing.T) {
+func TestCommitChecksTheLockWhateverSetConstraintsSays(t *testing.T) {
 	pgtest.Exhaustive(t)
 	t.Parallel()
-	l := newLab(t)
-	m := l.client("n1").must("BEGIN", toCents, "SET CONSTRAINTS ALL IMMEDIATE", "SET CONSTRAINTS ALL DEFERRED", toCents)
-	l.stop()
-	l.becomes(leftOver, "0", "n2")
-	m.fails("40001", "COMMIT")
+	const immediate = "SET CONSTRAINTS ALL IMMEDIATE"
+	for name, statements := range map[string][]string{
+		"before":      {immediate, toCents},
+		"after":       {toCents, immediate, immediate},
+		"by its name": {toCents, "SET CONSTRAINTS healer_ddl.at_commit IMMEDIATE"},
+		"and back":    {toCents, immediate, "SET CONSTRAINTS ALL DEFERRED"},
+		"rolled back": {toCents, "SAVEPOINT s", immediate, "ROLLBACK TO s"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			l := newLab(t)
+			m := l.client("n1").must("BEGIN ISOLATION LEVEL SERIALIZABLE").must(statements...).must("COMMIT")
+			l.becomes(prices, "500")
+			m.must("BEGIN").must(statements...)
+			l.stop()
+			l.becomes(leftOver, "0", "n2")
+			m.fails("40001", "COMMIT")
+			l.becomes("SELECT count(*) FROM healer_ddl.pending", "0")
+		})
+	}
 }
 
 func TestEveryNodeShowsADeployment(t *testing.T) {
