@@ -52,11 +52,22 @@ func compress(text string) (codes []byte) {
 	for b := range uint16(256) {
 		words[string([]byte{byte(b)})] = b
 	}
-	previous := ""
-	for next := 255; text != ""; next++ {
+	longest := func(text string) string {
 		word := text[:min(len(text), longestWord)]
 		for len(word) > 1 && words[word] == 0 {
 			word = word[:len(word)-1]
+		}
+		return word
+	}
+	reach := func(word string) int { return len(word) + len(longest(text[len(word):])) }
+	previous := ""
+	for next := 255; text != ""; next++ {
+		word := longest(text)
+		// A shorter word is better if it and the next one get further.
+		for shorter := word[:len(word)-1]; shorter != ""; shorter = shorter[:len(shorter)-1] {
+			if words[shorter] != 0 && reach(shorter) > reach(word) {
+				word = shorter
+			}
 		}
 		codes = binary.BigEndian.AppendUint16(codes, words[word])
 		if previous != "" && next <= math.MaxUint16 {
