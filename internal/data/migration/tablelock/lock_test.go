@@ -253,7 +253,7 @@ func TestCommitChecksTheLockWhateverSetConstraintsSays(t *testing.T) {
 			l.becomes(prices, "500")
 			m.must("BEGIN").must(statements...)
 			l.stop()
-			l.becomes(leftOver, "0", "n2")
+			l.becomes(leftOver, "0") // a server ends a session a moment after the agent has hung up
 			m.fails("40001", "COMMIT")
 			l.becomes("SELECT count(*) FROM healer_ddl.pending", "0")
 		})
